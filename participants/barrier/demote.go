@@ -24,23 +24,21 @@ func (b *Barrier) Homes(ctx context.Context, homes []Home, take TakeFunc) error 
 }
 
 // homes demotes up to atOnce slots in each local transaction.
-func (b *Barrier) homes(ctx context.Context, homes []Home, atOnce int, take fillFunc) error {
+func (b *Barrier) homes(ctx context.Context, homes []Home, atOnce int, take letGoFunc) error {
 	news, err := b.unknownHomes(ctx, homes)
 	if err != nil {
 		return err
 	}
 	var demoted []Home
-	err = b.change(ctx, slotsOf(news), func(tx *sql.Tx, f *facts) error {
-		demoted = nil
+	err = b.change(ctx, slotsOf(news), func(tx *sql.Tx, f *facts) (err error) {
+		if demoted, err = b.ending(ctx, tx, f, news); err != nil {
+			return err
+		}
 		var changed []Home
 		for _, h := range news {
 			row := f.fences[h.Slot]
-			ends, err := b.ends(ctx, tx, row, h)
 			switch {
-			case err != nil:
-				return err
-			case ends:
-				demoted = append(demoted, h)
+			case hasSlot(demoted, h.Slot):
 			case row.epoch >= h.Epoch || row.epoch >= RegionsFrom && h.Here:
 			default:
 				changed = append(changed, h)
@@ -61,32 +59,37 @@ func (b *Barrier) homes(ctx context.Context, homes []Home, atOnce int, take fill
 	return err
 }
 
-// ends says whether a home ends by h. Before regions were there nothing was written down that could be let go. A row that is
-// at h's epoch already says home by what it was told at that epoch, or because nobody has told it anything since.
-func (b *Barrier) ends(ctx context.Context, tx *sql.Tx, row fenceRow, h Home) (bool, error) {
-	if h.Here || row.copied || row.epoch < RegionsFrom || row.epoch != h.Epoch {
-		return !h.Here && !row.copied && row.epoch >= RegionsFrom && row.epoch < h.Epoch, nil
+// ending returns the announcements by which a home ends here, one for each slot. Before regions were there nothing was written down that could be let go.
+// A row that is at the announced epoch already says home by what it was told at that epoch, or because nobody has told it anything since.
+func (b *Barrier) ending(ctx context.Context, tx *sql.Tx, f *facts, homes []Home) (ended []Home, _ error) {
+	homes = slices.DeleteFunc(slices.Clone(homes), func(h Home) bool {
+		row := f.fences[h.Slot]
+		return h.Here || row.copied || row.epoch < RegionsFrom || row.epoch > h.Epoch
+	})
+	since, err := b.homeEpochs(ctx, tx, slotsOf(homes))
+	if err != nil {
+		return nil, err
 	}
-	var since int64
-	err := tx.QueryRowContext(ctx, "SELECT home_epoch FROM "+b.dialect.fence()+" WHERE slot = "+b.dialect.arg(1), h.Slot).Scan(&since)
-	return since < h.Epoch, err
+	for _, h := range homes {
+		if (f.fences[h.Slot].epoch < h.Epoch || since[h.Slot] < h.Epoch) && !hasSlot(ended, h.Slot) {
+			ended = append(ended, h)
+		}
+	}
+	return ended, nil
 }
 
-func (b *Barrier) demote(ctx context.Context, homes []Home, take fillFunc) error {
+func hasSlot(homes []Home, slot int) bool {
+	return slices.ContainsFunc(homes, func(h Home) bool { return h.Slot == slot })
+}
+
+func (b *Barrier) demote(ctx context.Context, homes []Home, take letGoFunc) error {
 	return b.change(ctx, slotsOf(homes), func(tx *sql.Tx, f *facts) error {
-		var ended []Home
-		for _, h := range homes {
-			ends, err := b.ends(ctx, tx, f.fences[h.Slot], h)
-			if err != nil {
-				return err
-			}
-			if !ends || slices.Contains(slotsOf(ended), h.Slot) { // It was released or demoted meanwhile.
-				continue
-			}
-			if err := b.keep(ctx, tx, h, true, take); err != nil {
-				return err
-			}
-			ended = append(ended, h)
+		ended, err := b.ending(ctx, tx, f, homes) // Some may have been released or demoted meanwhile.
+		if err != nil {
+			return err
+		}
+		if err := take(tx, f, ended); err != nil {
+			return err
 		}
 		if err := b.setPolicies(ctx, tx, slotsOf(ended), Policy{}); err != nil {
 			return err
@@ -96,14 +99,17 @@ func (b *Barrier) demote(ctx context.Context, homes []Home, take fillFunc) error
 }
 
 // keep writes down what a slot's accounts have when their home ends here.
-func (b *Barrier) keep(ctx context.Context, tx *sql.Tx, h Home, letGo bool, take fillFunc) error {
+func (b *Barrier) keep(ctx context.Context, tx *sql.Tx, h Home, letGo bool, take TakeFunc) error {
 	s := snapshot{Slot: h.Slot, Epoch: h.Epoch, LetGo: letGo, Version: format.Snapshot.Version}
 	a := b.dialect.arg
 	err := tx.QueryRowContext(ctx, "SELECT risk, cap, risk_epoch FROM "+b.dialect.fence()+" WHERE slot = "+a(1), h.Slot).Scan(&s.Policy.Risk, &s.Policy.Cap, &s.Policy.Since)
 	if err != nil {
 		return err
 	}
-	if err := take(tx, &s); err != nil {
+	if s.Rows, err = b.rowsOf(ctx, tx, h.Slot); err != nil {
+		return err
+	}
+	if s.Data, err = take(tx, h.Slot, s.Rows); err != nil {
 		return err
 	}
 	raw, err := packed(s)

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
 )
 
 // This file changes many fence rows with a few statements. Calls wait while those rows are locked, and a round trip for each
@@ -28,6 +30,19 @@ func (b *Barrier) unknownHomes(ctx context.Context, homes []Home) ([]Home, error
 		row, found := stored[h.Slot]
 		return found && row.Epoch >= h.Epoch && row.Here == h.Here
 	}), nil
+}
+
+// homeEpochs returns the epoch at which each slot was last made a home.
+func (b *Barrier) homeEpochs(ctx context.Context, tx *sql.Tx, slots []int) (map[int]int64, error) {
+	epochs := map[int]int64{}
+	query := "SELECT slot, home_epoch FROM " + b.dialect.fence() + " WHERE slot " + bulk.Keys
+	return epochs, bulk.Select(ctx, tx, b.fences, query, nil, distinctSlots(slots), func(rows *sql.Rows) error {
+		var slot int
+		var epoch int64
+		err := rows.Scan(&slot, &epoch)
+		epochs[slot] = epoch
+		return err
+	})
 }
 
 // setFences needs the exclusive locks of the slots.

@@ -178,7 +178,7 @@ func (b *Barrier) Release(ctx context.Context, slot int, epoch int64, take func(
 		if _, err := tx.ExecContext(ctx, "DELETE FROM "+b.beside("released")+" WHERE slot = "+b.dialect.arg(1)+" AND let_go = 0", slot); err != nil {
 			return err
 		}
-		if err := b.keep(ctx, tx, Home{Slot: slot, Epoch: epoch}, false, b.everything(ctx, func(tx *sql.Tx, _ int, rows []Row) (json.RawMessage, error) { return take(tx, rows) })); err != nil {
+		if err := b.keep(ctx, tx, Home{Slot: slot, Epoch: epoch}, false, func(tx *sql.Tx, _ int, rows []Row) (json.RawMessage, error) { return take(tx, rows) }); err != nil {
 			return err
 		}
 		if err := b.setPolicy(ctx, tx, slot, Policy{}); err != nil {

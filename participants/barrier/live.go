@@ -13,8 +13,8 @@ import (
 
 // This file decides what a release or a demotion records: everything, or only what is live.
 
-// fillFunc completes a snapshot, in the local transaction that ends the slot's home.
-type fillFunc func(tx *sql.Tx, s *snapshot) error
+// letGoFunc gives up the holds of distinct slots and stores them as evidence, in the local transaction that ends their homes.
+type letGoFunc func(tx *sql.Tx, f *facts, homes []Home) error
 
 // Leaving is a slot whose home ends here.
 type Leaving struct {
@@ -63,23 +63,35 @@ func (b *Barrier) ReleaseLive(ctx context.Context, homes []Home, take TakeLiveFu
 }
 
 func (b *Barrier) storeReleases(ctx context.Context, tx *sql.Tx, leaving []*Leaving) error {
-	var slots, values []any
+	var slots []any
 	for _, l := range leaving {
-		s := snapshot{Slot: l.Slot, Epoch: l.Epoch, Policy: l.Policy}
-		if err := b.fillLive(ctx, tx, &s, l); err != nil {
-			return err
-		}
-		raw, err := packed(s)
-		if err != nil {
-			return err
-		}
 		slots = append(slots, l.Slot)
-		values = append(values, l.Slot, l.Epoch, raw)
 	}
 	if _, err := tx.ExecContext(ctx, "DELETE FROM "+b.beside("released")+" WHERE let_go = 0 AND slot IN "+b.tuples(1, len(slots)), slots...); err != nil {
 		return err
 	}
-	_, err := tx.ExecContext(ctx, "INSERT INTO "+b.beside("released")+" (slot, epoch, snapshot) VALUES "+b.tuples(len(slots), 3), values...)
+	return b.storeLive(ctx, tx, leaving, false)
+}
+
+// storeLive writes the slots' releases, or with letGo the evidence of their demotion.
+func (b *Barrier) storeLive(ctx context.Context, tx *sql.Tx, leaving []*Leaving, letGo bool) error {
+	var values []any
+	kind := 0
+	if letGo {
+		kind = 1
+	}
+	for _, l := range leaving {
+		rows, err := b.rowsOfBranches(ctx, tx, l.Open)
+		if err != nil {
+			return err
+		}
+		raw, err := packed(snapshot{Slot: l.Slot, Epoch: l.Epoch, Policy: l.Policy, LetGo: letGo, Version: format.LiveSnapshot.Version, Data: l.Data, Rows: rows})
+		if err != nil {
+			return err
+		}
+		values = append(values, l.Slot, l.Epoch, raw, kind)
+	}
+	_, err := tx.ExecContext(ctx, "INSERT INTO "+b.beside("released")+" (slot, epoch, snapshot, let_go) VALUES "+b.tuples(len(leaving), 4), values...)
 	return err
 }
 
@@ -108,31 +120,34 @@ func (b *Barrier) HomesLive(ctx context.Context, homes []Home, take TakeLiveFunc
 	return b.homes(ctx, homes, atOnce, b.onlyLive(ctx, take))
 }
 
-func (b *Barrier) everything(ctx context.Context, take TakeFunc) fillFunc {
-	return func(tx *sql.Tx, s *snapshot) (err error) {
-		if s.Rows, err = b.rowsOf(ctx, tx, s.Slot); err != nil {
-			return err
+func (b *Barrier) everything(ctx context.Context, take TakeFunc) letGoFunc {
+	return func(tx *sql.Tx, _ *facts, homes []Home) error {
+		for _, h := range homes {
+			if err := b.keep(ctx, tx, h, true, take); err != nil {
+				return err
+			}
 		}
-		s.Data, err = take(tx, s.Slot, s.Rows)
-		return err
+		return nil
 	}
 }
 
-func (b *Barrier) onlyLive(ctx context.Context, take TakeLiveFunc) fillFunc {
-	return func(tx *sql.Tx, s *snapshot) error {
-		l := &Leaving{Home: Home{Slot: s.Slot, Epoch: s.Epoch}}
-		if err := take(tx, []*Leaving{l}); err != nil {
+func (b *Barrier) onlyLive(ctx context.Context, take TakeLiveFunc) letGoFunc {
+	return func(tx *sql.Tx, f *facts, homes []Home) error {
+		if len(homes) == 0 {
+			return nil
+		}
+		leaving := make([]*Leaving, len(homes))
+		for i, h := range homes {
+			leaving[i] = &Leaving{Home: h} // Without a policy, take leaves out the at-risk counters. No new home gets them.
+		}
+		if err := take(tx, leaving); err != nil {
 			return err
 		}
-		return b.fillLive(ctx, tx, s, l)
+		for _, l := range leaving {
+			l.Policy = f.fences[l.Slot].policy
+		}
+		return b.storeLive(ctx, tx, leaving, true)
 	}
-}
-
-func (b *Barrier) fillLive(ctx context.Context, tx *sql.Tx, s *snapshot, l *Leaving) (err error) {
-	s.Version = format.LiveSnapshot.Version
-	s.Data = l.Data
-	s.Rows, err = b.rowsOfBranches(ctx, tx, l.Open)
-	return err
 }
 
 // EditReleased replaces the participant's data in a slot's stored releases and evidence. edit returns nil to keep it.

@@ -12,9 +12,9 @@ import (
 // ResetHomes sets the fences of a database that is being recovered, whatever it remembers of handovers and failovers.
 // It lowers no epoch. A slot that stops being a home gives up its holds through take, or through takeLive if that is not nil.
 func (b *Barrier) ResetHomes(ctx context.Context, homes []storecheck.Home, take TakeFunc, takeLive TakeLiveFunc) error {
-	fill := b.everything(ctx, take)
+	letGo := b.everything(ctx, take)
 	if takeLive != nil {
-		fill = b.onlyLive(ctx, takeLive)
+		letGo = b.onlyLive(ctx, takeLive)
 	}
 	const atOnce = 64
 	for some := range slices.Chunk(homes, atOnce) {
@@ -22,32 +22,28 @@ func (b *Barrier) ResetHomes(ctx context.Context, homes []storecheck.Home, take 
 		for i, h := range some {
 			slots[i] = h.Slot
 		}
-		if err := b.change(ctx, slots, func(tx *sql.Tx, f *facts) error { return b.resetHomes(ctx, tx, f, some, fill) }); err != nil {
+		if err := b.change(ctx, slots, func(tx *sql.Tx, f *facts) error { return b.resetHomes(ctx, tx, f, some, letGo) }); err != nil {
 			return fmt.Errorf("reset the fences from slot %d: %w", some[0].Slot, err)
 		}
 	}
 	return nil
 }
 
-func (b *Barrier) resetHomes(ctx context.Context, tx *sql.Tx, f *facts, homes []storecheck.Home, fill fillFunc) error {
+func (b *Barrier) resetHomes(ctx context.Context, tx *sql.Tx, f *facts, homes []storecheck.Home, letGo letGoFunc) error {
 	if recovering, err := b.Recovering(ctx, tx); err != nil {
 		return err
 	} else if !recovering {
 		return fmt.Errorf("%w: the database is not being recovered", ErrRefused)
 	}
-	var fences []Home
+	var fences, demoted []Home
+	var oldEvidence []any
 	policies := map[Policy][]int{}
 	for _, h := range homes {
 		row := f.fences[h.Slot]
 		fence := Home{Slot: h.Slot, Epoch: max(h.Epoch, row.epoch), Here: h.Here}
 		if !h.Here && !row.copied && row.epoch >= RegionsFrom {
-			a := b.dialect.arg
-			if _, err := tx.ExecContext(ctx, "DELETE FROM "+b.beside("released")+" WHERE slot = "+a(1)+" AND epoch = "+a(2), fence.Slot, fence.Epoch); err != nil {
-				return err
-			}
-			if err := b.keep(ctx, tx, fence, true, fill); err != nil {
-				return err
-			}
+			demoted = append(demoted, fence)
+			oldEvidence = append(oldEvidence, fence.Slot, fence.Epoch)
 		}
 		var policy Policy
 		if h.Risk != "" {
@@ -58,6 +54,14 @@ func (b *Barrier) resetHomes(ctx context.Context, tx *sql.Tx, f *facts, homes []
 		}
 		fences = append(fences, fence)
 		policies[policy] = append(policies[policy], h.Slot)
+	}
+	if len(demoted) > 0 {
+		if _, err := tx.ExecContext(ctx, "DELETE FROM "+b.beside("released")+" WHERE (slot, epoch) IN ("+b.tuples(len(demoted), 2)+")", oldEvidence...); err != nil {
+			return err
+		}
+	}
+	if err := letGo(tx, f, demoted); err != nil {
+		return err
 	}
 	for policy, slots := range policies {
 		if err := b.setPolicies(ctx, tx, slots, policy); err != nil {
