@@ -32,7 +32,7 @@ func (s *Server) mountMoves(mux *http.ServeMux) {
 				return
 			}
 		}
-		checks, err := s.journal.CheckSeals(r.Context(), in.Seals)
+		checks, err := s.awaitSeals(r.Context(), in.Seals)
 		if err != nil {
 			s.log.Warn("could not compare the journal with the seals", "slots", len(in.Seals), "err", err)
 			http.Error(w, err.Error(), http.StatusServiceUnavailable)

@@ -99,12 +99,29 @@ func (s *store) writeReceipts(ctx context.Context, tx *sql.Tx, source string, re
 	return s.history.cursors.Upsert(ctx, tx, rows)
 }
 
-func (s *store) requireReceipt(ctx context.Context, tx *sql.Tx, slot int, released int64) error {
-	sources, err := selectIDs(ctx, tx, s.dialect.Q("SELECT source FROM lockstep_cursor WHERE participant = ? AND slot = ? AND released = ?"), s.name, slot, released)
-	if err != nil {
-		return fmt.Errorf("read the cursors of slot %d: %w", slot, err)
+// adoptable has the releases of some slots for which this database has a receipt. It reads them once in each local transaction,
+// because the slots' payments are paused meanwhile.
+type adoptable struct {
+	slots    []int
+	readIn   *sql.Tx
+	releases map[barrier.SlotEpoch]bool
+}
+
+func (s *store) requireReceipt(ctx context.Context, tx *sql.Tx, known *adoptable, slot int, released int64) error {
+	if known.readIn != tx && s.history != nil {
+		known.releases = map[barrier.SlotEpoch]bool{}
+		query := "SELECT slot, released FROM lockstep_cursor WHERE participant = ? AND slot " + bulk.Keys
+		if err := bulk.Select(ctx, tx, s.history.cursors, query, []any{s.name}, slotKeys(known.slots), func(rows *sql.Rows) error {
+			var release barrier.SlotEpoch
+			err := rows.Scan(&release.Slot, &release.Epoch)
+			known.releases[release] = true
+			return err
+		}); err != nil {
+			return fmt.Errorf("read the cursors of %d slots: %w", len(known.slots), err)
+		}
+		known.readIn = tx
 	}
-	if len(sources) == 0 {
+	if !known.releases[barrier.SlotEpoch{Slot: slot, Epoch: released}] {
 		return fmt.Errorf("%w: slot %d has not caught up with its release at epoch %d", barrier.ErrOngoing, slot, released)
 	}
 	return nil

@@ -136,6 +136,10 @@ func (s *store) slotEntries(ctx context.Context, tx *sql.Tx, slot int, rows []ba
 
 // Give implements branch.Movable.
 func (s *store) Give(ctx context.Context, tx *sql.Tx, slot int, data json.RawMessage, _, fresh []barrier.Row) error {
+	return s.give(ctx, tx, &adoptable{slots: []int{slot}}, slot, data, fresh)
+}
+
+func (s *store) give(ctx context.Context, tx *sql.Tx, receipts *adoptable, slot int, data json.RawMessage, fresh []barrier.Row) error {
 	if err := format.Replicated.CheckJSON(fmt.Sprintf("snapshot of slot %d", slot), data); err != nil {
 		return fmt.Errorf("%w: %w", barrier.ErrInvalid, err)
 	}
@@ -155,7 +159,7 @@ func (s *store) Give(ctx context.Context, tx *sql.Tx, slot int, data json.RawMes
 	var idle map[string]storedRecord
 	var err error
 	if in.Released != 0 {
-		err = s.requireReceipt(ctx, tx, slot, in.Released)
+		err = s.requireReceipt(ctx, tx, receipts, slot, in.Released)
 	} else {
 		idle, err = s.idleRecords(ctx, tx, slot)
 	}

@@ -115,8 +115,12 @@ func (s *store) liveReleases(ctx context.Context, in history.Selection) ([]histo
 }
 
 func (s *store) adoptAll(ctx context.Context, releases []history.Release) (struct{}, error) {
-	return struct{}{}, s.barrier.AdoptAll(ctx, releases, func(tx *sql.Tx, slot int, data json.RawMessage, all, fresh []barrier.Row) error {
-		return s.Give(ctx, tx, slot, data, all, fresh)
+	receipts := &adoptable{}
+	for _, r := range releases {
+		receipts.slots = append(receipts.slots, r.Slot)
+	}
+	return struct{}{}, s.barrier.AdoptAll(ctx, releases, func(tx *sql.Tx, slot int, data json.RawMessage, _, fresh []barrier.Row) error {
+		return s.give(ctx, tx, receipts, slot, data, fresh)
 	})
 }
 

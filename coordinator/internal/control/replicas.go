@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
 	"github.com/lockstep-tx/lockstep/region/failover"
 	"github.com/lockstep-tx/lockstep/region/history"
@@ -46,23 +48,33 @@ func (op *Operation) prepareOnce(ctx context.Context, r *failover.Run, slots []i
 		return err
 	}
 	from, to := r.Direction()
+	isFirstBatch := op.copiedTo != to
+	var all errgroup.Group
 	for _, p := range databases {
 		if !p.Movable() || p.Endpoints[from] == "" || p.Endpoints[to] == "" {
 			continue
 		}
 		catchUp := history.CatchUp{SourceRegion: from, Source: s.historyAt(p.Endpoints[from]), Target: s.historyAt(p.Endpoints[to])}
-		if op.copiedTo != to {
+		if isFirstBatch {
 			op.tell("comparing the replicas of %s in %s; payments continue", p.Name, to)
-			err = catchUp.CopyCancels(ctx, r.Plan.Slots[r.Next:])
-		} else {
-			err = awaitPreviousBatch(ctx, catchUp, r)
 		}
-		if err == nil {
-			err = catchUp.Prepare(ctx, slots)
-		}
-		if err != nil {
-			return fmt.Errorf("participant %s: %w", p.Name, err)
-		}
+		all.Go(func() (err error) {
+			if isFirstBatch {
+				err = catchUp.CopyCancels(ctx, r.Plan.Slots[r.Next:])
+			} else {
+				err = awaitPreviousBatch(ctx, catchUp, r)
+			}
+			if err == nil {
+				err = catchUp.Prepare(ctx, slots)
+			}
+			if err != nil {
+				return fmt.Errorf("participant %s: %w", p.Name, err)
+			}
+			return nil
+		})
+	}
+	if err := all.Wait(); err != nil {
+		return err
 	}
 	op.copiedTo = to
 	return nil
