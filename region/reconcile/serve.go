@@ -275,6 +275,9 @@ func (s *Served) Mount(mux *http.ServeMux) {
 		if err := s.keeps(r.URL.Query().Get("since")); err != nil {
 			return nil, err
 		}
+		if r.URL.Query().Has("since") {
+			return s.knownOfPostings(r.Context(), gids)
+		}
 		return s.known(r.Context(), gids)
 	})
 	ofGids("/v1/drift/branches", func(r *http.Request, gids []string) (any, error) { return s.branches(r.Context(), gids) })
@@ -399,17 +402,14 @@ func branchesOf(tx *record.Tx) (out []FinishedBranch) {
 
 // branches gives the branches of decided transactions, without payloads; those are left out of which the journal cannot say them.
 func (s *Served) branches(ctx context.Context, gids []string) (map[string][]FinishedBranch, error) {
-	if len(gids) > knownMax {
-		return nil, fmt.Errorf("%d gids; at most %d are answered", len(gids), knownMax)
+	records, err := s.readable(ctx, gids)
+	if err != nil {
+		return nil, err
 	}
 	out := map[string][]FinishedBranch{}
-	for _, gid := range gids {
-		tx, err := s.Journal.Get(ctx, txn.Gid(gid))
-		switch {
-		case errors.Is(err, record.ErrCorrupt), err == nil && (tx == nil || tx.Trimmed):
+	for gid, tx := range records {
+		if tx.Trimmed {
 			continue
-		case err != nil:
-			return nil, err
 		}
 		out[gid] = branchesOf(tx)
 		for i := range out[gid] {
