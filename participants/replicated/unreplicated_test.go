@@ -104,11 +104,22 @@ func TestAnUnreplicatedFindingClosesOnlyWhenNoAccountIncludesItsPosting(t *testi
 		east.exec("UPDATE lockstep_entry SET branch_id = '01'")
 		wantUnresolved()
 
+		// This stands for a database that is rebuilt without a posting of the record.
+		journal.add("lost", "01", "lockstep://credits/spend/confirm", true)
+		lost := &journal.finished[len(journal.finished)-1]
+		lost.Branches = append(lost.Branches, reconcile.FinishedBranch{ID: "02", URL: "http://another-name/spend/confirm"})
+		east.do("lost", 100, "try", "confirm")
+		west.do("lost", 100, "apply")
+		east.exec("UPDATE lockstep_entry SET branch_id = '02' WHERE gid = 'lost'")
+		wantUnresolved("west " + ann + "lost")
+		east.exec("UPDATE lockstep_entry SET branch_id = '01'")
+		wantUnresolved("west " + ann + "lost")
+
 		east.do("stray", 100, "try", "confirm")
-		wantUnresolved("west " + ann + "stray")
+		wantUnresolved("west "+ann+"lost", "west "+ann+"stray")
 		east.exec("DELETE FROM lockstep_entry WHERE gid = 'stray'")
-		east.exec("DELETE FROM " + east.barrierTable("barrier") + " WHERE gid = 'stray'")
-		wantUnresolved("west " + ann + "stray")
+		east.exec("DELETE FROM " + east.p.Barrier().Table() + " WHERE gid = 'stray'")
+		wantUnresolved("west "+ann+"lost", "west "+ann+"stray")
 	})
 }
 

@@ -242,6 +242,12 @@ func (r *Reconciler) hasBeenPosted(ctx context.Context, f *Finding) bool {
 // hasBeenRemoved reports whether no region has the posting of such a finding any more, as after an operator has corrected an altered row.
 // A missing entry alone proves nothing, because the account still includes a posting whose entry was compacted or deleted.
 func (r *Reconciler) hasBeenRemoved(ctx context.Context, f *Finding) bool {
+	records, err := r.recordedBranches(ctx, &Report{}, f.Region, []branchKey{{f.Gid, f.Branch}})
+	branches, hasRecord := records[f.Gid]
+	// If the transaction has that branch at another address, its posting was due, and has been lost with a database.
+	if err != nil || !hasRecord || slices.ContainsFunc(branches, func(b FinishedBranch) bool { return b.ID == f.Branch }) {
+		return false
+	}
 	for _, region := range r.Regions {
 		if r.participants(region)[f.Participant] == "" {
 			continue
