@@ -139,7 +139,8 @@ func (w *Watch) load(ctx context.Context) error {
 // put writes a checkpoint, now and then with the heads that belong to it: both or neither.
 func (w *Watch) put(ctx context.Context, next Checkpoint) error {
 	with := w.heads.by
-	if time.Since(w.heads.saved) < headsEvery {
+	// The next watch compares again what has finished since the stored heads, so that must not expire.
+	if time.Since(w.heads.saved) < headsEvery && w.heads.saved.UnixMilli() > w.kept+2*headsEvery.Milliseconds() {
 		with = nil
 	}
 	rev, err := put(ctx, w.Arbiter, w.Name, &next, with, w.heads.rev)

@@ -204,10 +204,9 @@ func (w *Watch) noteChanges(ctx context.Context, rep *Report, p *postingSums, no
 	return likely
 }
 
-// withinVerified joins spans, and leaves out the times that no window has reached yet, or that have expired since.
+// withinVerified joins spans, and leaves out the times that no window has reached yet.
 func (w *Watch) withinVerified(spans []Span) (within []Span) {
 	for _, span := range joined(spans, 0) {
-		span.From = max(span.From, w.first())
 		if span.To = min(span.To, w.at.To); span.From < span.To {
 			within = append(within, span)
 		}

@@ -51,6 +51,7 @@ func TestTheLastTransactionsOfAReturnedRegionAreNotUnverified(t *testing.T) {
 	p.run(w, 1)
 	rows := p.paid(3, 2*time.Minute)
 	p.append(rows)
+	p.publish(rows)
 	p.apply(rows)
 	if err := w.Rec.LeaveOut("east"); err != nil {
 		t.Fatal(err)
