@@ -72,8 +72,8 @@ func askMember(ctx context.Context, member *Node, ask func(context.Context, *cli
 	return nil
 }
 
-// ReadSurvival asks the first member of the arbiter that runs.
-func (d *Deployment) ReadSurvival(ctx context.Context) (Survival, error) {
+// pollSurvival asks the first member of the arbiter that runs.
+func (d *Deployment) pollSurvival(ctx context.Context, poll *arbiter.OwnersPoll) (Survival, error) {
 	s := Survival{Active: map[string]int{}}
 	i := slices.IndexFunc(d.Arbiter, (*Node).Runs)
 	if i < 0 {
@@ -84,7 +84,7 @@ func (d *Deployment) ReadSurvival(ctx context.Context) (Survival, error) {
 		if s.Roster, _, err = a.Roster(ctx); err != nil {
 			return err
 		}
-		owners, err := a.Owners(ctx)
+		owners, err := poll.Read(ctx, a)
 		if err != nil {
 			return err
 		}
@@ -103,8 +103,9 @@ func (d *Deployment) ReadSurvival(ctx context.Context) (Survival, error) {
 
 // AwaitSurvival returns the first reading for which a condition holds.
 func (d *Deployment) AwaitSurvival(ctx context.Context, limit time.Duration, holds func(Survival) bool) (Survival, error) {
+	var poll arbiter.OwnersPoll
 	for end := time.Now().Add(limit); ; time.Sleep(400 * time.Millisecond) {
-		s, err := d.ReadSurvival(ctx)
+		s, err := d.pollSurvival(ctx, &poll)
 		if err == nil && holds(s) {
 			return s, nil
 		}
