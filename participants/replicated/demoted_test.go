@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
+	"github.com/lockstep-tx/lockstep/region/storecheck"
 )
 
 func TestOnlyADemotionExcusesAMissingHoldInACancelByName(t *testing.T) {
@@ -30,5 +31,25 @@ func TestOnlyADemotionExcusesAMissingHoldInACancelByName(t *testing.T) {
 			}
 		}
 		east.want(980, 20, 0)
+	})
+}
+
+func TestARecoveryDemotesSeveralSlotsAndReplacesOnlyTheirEvidence(t *testing.T) {
+	withHistory(t, func(t *testing.T, east, _ *site) {
+		other := (annSlot + 1) % barrier.SlotCount
+		east.ok("POST", "/lockstep/homes", fmt.Sprintf(`[{"slot":%d,"epoch":101,"here":true}]`, other))
+		c := east.register("east")
+		c.branch(200, "held", 10, "try")
+		c.store(storecheck.Request{Do: storecheck.DoBegin, Identity: storecheck.Identity{ID: "east", Generation: 2}})
+		for _, epoch := range []int64{202, 202, 302} {
+			for _, isHome := range []bool{true, false} {
+				homes := []storecheck.Home{{Slot: annSlot, Epoch: epoch, Here: isHome}, {Slot: other, Epoch: epoch, Here: isHome}}
+				c.store(storecheck.Request{Do: storecheck.DoHomes, Homes: homes})
+			}
+		}
+		evidence, holds := east.count(east.barrierTable("lockstep_released")+" WHERE let_go = 1"), east.count("lockstep_entry")
+		if evidence != 4 || holds != 0 {
+			t.Errorf("%d rows of evidence and %d holds, want 4 and 0", evidence, holds)
+		}
 	})
 }
