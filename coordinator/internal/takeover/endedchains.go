@@ -39,6 +39,9 @@ func (s *Service) readEndedChains(ctx context.Context, q *inquiry) error {
 // oweEndedChains notes their unapplied effects. Only a failover that must lose nothing waits for events that the journal lacks.
 // In a manual one, such as after a restore from a backup, no region may have them.
 func (s *Service) oweEndedChains(ctx context.Context, owners *slot.Map, q *inquiry) error {
+	if survival.EpochSum(owners) != survival.EpochSum(q.endedUnder) {
+		return errors.New("slots have moved since their seals were read")
+	}
 	s.posts.mu.Lock()
 	defer s.posts.mu.Unlock()
 	err := s.oweBacklog(ctx, owners, q.ended, "an earlier owner's seal is")
