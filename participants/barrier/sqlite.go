@@ -123,8 +123,14 @@ type sqliteFile struct {
 }
 
 // Connect is driver.Connector's.
-func (f *sqliteFile) Connect(context.Context) (driver.Conn, error) {
+func (f *sqliteFile) Connect(ctx context.Context) (driver.Conn, error) {
+	began := time.Now()
 	conn, err := f.driver.Open(f.dsn)
+	// If two connections switch a new file to the write-ahead log at once, one fails without waiting for busy_timeout.
+	for err != nil && (sqliteDialect{}).retryable(err) && ctx.Err() == nil && time.Since(began) < 10*time.Second {
+		time.Sleep(5 * time.Millisecond)
+		conn, err = f.driver.Open(f.dsn)
+	}
 	if err != nil {
 		return nil, err
 	}
