@@ -79,7 +79,11 @@ var beginStatements = map[driver.TxOptions]string{
 func (c *pipelinedConn) BeginTx(ctx context.Context, options driver.TxOptions) (driver.Tx, error) {
 	begin := beginStatements[options]
 	if begin == "" || !isQueued(ctx) || c.Conn.Conn().IsClosed() {
-		return c.Conn.BeginTx(ctx, options)
+		tx, err := c.Conn.BeginTx(ctx, options)
+		if err != nil {
+			return nil, err
+		}
+		return unqueuedTx{tx, c, ctx}, nil
 	}
 	c.tx = &pipelinedTx{owner: c, ctx: ctx, queue: []*statement{{query: begin}}}
 	return c.tx, nil
@@ -224,16 +228,8 @@ func (t *pipelinedTx) Commit() error {
 	return nil
 }
 
-// Rollback implements driver.Tx. It drops the queue. A connection that may still hold locks is closed.
+// Rollback implements driver.Tx. It drops the queue.
 func (t *pipelinedTx) Rollback() error {
 	t.owner.tx = nil
-	conn := t.owner.Conn.Conn()
-	const idle = 'I'
-	if conn.IsClosed() || conn.PgConn().TxStatus() == idle {
-		return nil
-	}
-	if _, err := conn.Exec(t.ctx, "rollback"); err != nil {
-		return errors.Join(err, t.owner.Close())
-	}
-	return nil
+	return t.owner.rollBack(t.ctx)
 }

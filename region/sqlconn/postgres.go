@@ -28,6 +28,9 @@ func OpenPostgres(config *pgx.ConnConfig, options PostgresOptions) *sql.DB {
 	c := &postgresConnector{options: options}
 	watched := *config
 	watched.OnNotice = countCancelledWait
+	if pipelining.Load() {
+		watched.BuildContextWatcherHandler = newGraceHandler
+	}
 	c.Connector = stdlib.GetConnector(watched,
 		stdlib.OptionBeforeConnect(c.configure),
 		stdlib.OptionResetSession(checkPostgres),
@@ -44,6 +47,8 @@ type postgresConnector struct {
 
 const (
 	healthKey = "lockstep.health"
+	// outsideTransaction is a session's status in the protocol.
+	outsideTransaction = 'I'
 	// keepalives end the session of a host that died in the middle of a statement, to which Limits.Idle does not apply.
 	keepalives = "SELECT set_config('tcp_keepalives_idle', '10', false), set_config('tcp_keepalives_interval', '4', false), set_config('tcp_keepalives_count', '3', false)"
 	// synchronousCommit takes true to last for the transaction, or false to last for the session.
@@ -132,8 +137,7 @@ func (c synchronousConn) BeginTx(ctx context.Context, options driver.TxOptions) 
 }
 
 func (c synchronousConn) ExecContext(ctx context.Context, query string, args []driver.NamedValue) (driver.Result, error) {
-	const idle = 'I'
-	if c.Conn.Conn().PgConn().TxStatus() != idle {
+	if c.Conn.Conn().PgConn().TxStatus() != outsideTransaction {
 		return c.Conn.ExecContext(ctx, query, args)
 	}
 	tx, err := c.BeginTx(ctx, driver.TxOptions{})
