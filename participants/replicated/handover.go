@@ -203,6 +203,10 @@ func (a *account) adopt(ctx context.Context, m movedAccount, unseen map[barrier.
 	if err := a.dropFalseOutcomes(ctx, news); err != nil {
 		return err
 	}
+	gaps, err := a.postingGaps(ctx, news)
+	if err != nil {
+		return err
+	}
 	for _, e := range news {
 		local, err := a.find(ctx, e)
 		if local.State == absent && a.outcomes[outcome.Key(e.key())].ReplacesRows() { // Its entry is lost. A new hold would be posted again.
@@ -211,7 +215,7 @@ func (a *account) adopt(ctx context.Context, m movedAccount, unseen map[barrier.
 		switch {
 		case err != nil:
 		case local.State == absent && e.State == posted:
-			err = a.postAbsentCopy(ctx, local)
+			err = a.postAbsentCopy(local, gaps[a.id])
 		case local.State == absent:
 			err = a.move(local, e.State)
 		case e.State == posted:

@@ -151,11 +151,11 @@ func (s *store) CheckRepeatedTry(ctx context.Context, name string, k barrier.Bra
 	if err != nil {
 		return err
 	}
-	stored, err := s.entries(ctx, barrier.Reading(s.barrier.DB()), []barrier.BranchKey{k})
+	found, err := s.readAnswered(ctx, k, "")
 	if err != nil {
-		return fmt.Errorf("read the entry of branch %s of %s: %w", k.Branch, k.Gid, err)
+		return err
 	}
-	return s.requireSameHold(stored[k], want)
+	return s.requireSameHold(found.stored, want)
 }
 
 // requireSameHold fails a try whose branch is held or posted for another request. Its success would lead to a commit that cannot be confirmed.

@@ -18,11 +18,24 @@ import (
 // ReleaseLostHold serves package branch. It locks the account only if there is something to release.
 // name is empty for a cancel by name, which has no payload.
 func (s *store) ReleaseLostHold(ctx context.Context, name string, k barrier.BranchKey, payload []byte) error {
-	var want, hold entry
-	err := s.inSnapshot(ctx, func(tx *sql.Tx) (err error) {
-		if want, err = s.cancelledEntry(ctx, tx, name, k, payload); err != nil || want.Account == "" {
-			return err
-		}
+	want, err := s.cancelledEntry(name, k, payload)
+	if err != nil {
+		return err
+	}
+	switch found, err := s.readAnswered(ctx, k, want.Account); {
+	case err != nil:
+		return err
+	case found.stored.State == pending && !found.stored.damaged: // It may be of another account than the payload's.
+		return s.releaseRemainingHold(ctx, found.stored)
+	case found.hasLostHolds:
+		return s.releaseRemainingHold(ctx, want)
+	}
+	return nil
+}
+
+func (s *store) releaseRemainingHold(ctx context.Context, want entry) error {
+	var hold entry
+	err := s.inSnapshot(ctx, func(tx *sql.Tx) error {
 		records, err := s.readRecords(ctx, tx, []string{want.Account}, "")
 		if stored := records[want.Account]; err == nil && stored.err == nil { // An unusable record is rebuilt from the entries.
 			hold, err = s.detached(tx, want.Account, stored.record).remainingHold(ctx, want)
@@ -34,7 +47,7 @@ func (s *store) ReleaseLostHold(ctx context.Context, name string, k barrier.Bran
 	}
 	return s.barrier.Fenced(ctx, nil, nil, func(ctx context.Context, tx *sql.Tx) error {
 		return s.update(ctx, tx, want.Account, func(a *account) error {
-			ops, err := s.barrier.OpsIn(ctx, tx, k)
+			ops, err := s.barrier.OpsIn(ctx, tx, want.key())
 			if err != nil || ops[barrier.OpCancel] == "" { // A settlement has reopened the branch.
 				return err
 			}
@@ -47,12 +60,8 @@ func (s *store) ReleaseLostHold(ctx context.Context, name string, k barrier.Bran
 	})
 }
 
-// cancelledEntry prefers the stored hold, which may be of another account than the payload's. It is empty if no try can have a hold.
-func (s *store) cancelledEntry(ctx context.Context, tx *sql.Tx, name string, k barrier.BranchKey, payload []byte) (entry, error) {
-	stored, err := s.entry(ctx, tx, k, "")
-	if err != nil || stored.State == pending && !stored.damaged {
-		return stored, err
-	}
+// cancelledEntry is empty if the cancel describes no possible hold.
+func (s *store) cancelledEntry(name string, k barrier.BranchKey, payload []byte) (entry, error) {
 	if name == "" {
 		return entry{}, nil
 	}

@@ -144,25 +144,35 @@ func (a *account) includes(ctx context.Context, call *barrier.Call, e entry) (bo
 	return true, nil
 }
 
-// postAbsentCopy posts another region's entry that has no row here. If the state includes it, only the row is restored.
+// postingGaps returns account.gap of the postings for the accounts that are about to get another region's postings.
+// It must precede the batch's changes. A new posting leaves the gap as it is.
 //
-// A handover cannot wait for a long history. There, and if several entries are lost, a repeat is posted and makes the account
-// differ from its source. The comparison that ends every handover and recovery then blocks it.
-func (a *account) postAbsentCopy(ctx context.Context, e entry) error {
-	size := a.Postings - a.Folds
-	if a.postingsIntact || size == 0 || a.entriesRead+size > a.store.limits.inCall {
-		return a.move(e, posted)
+// A handover cannot wait for a long history, so the largest accounts may be left out. There, and if several entries are lost, a repeat
+// is posted and makes the account differ from its source. The comparison that ends every handover and recovery then blocks it.
+func (b *batch) postingGaps(ctx context.Context, copies []entry) (map[string]int64, error) {
+	ids := accountsOf(slices.DeleteFunc(slices.Clone(copies), func(e entry) bool {
+		here := b.entries[e.key()]
+		hasRow := here.State != absent && !here.damaged && !here.folded
+		return hasRow || e.State != posted || b.accounts[e.Account] == nil
+	}))
+	size := func(id string) int64 { return b.accounts[id].Postings - b.accounts[id].Folds }
+	gaps := map[string]int64{}
+	for _, id := range slices.SortedFunc(slices.Values(ids), func(x, y string) int { return cmp.Compare(size(x), size(y)) }) {
+		if b.entriesRead+size(id) > b.store.limits.inCall {
+			break
+		}
+		b.entriesRead += size(id)
+		gaps[id] = b.accounts[id].Posted - b.accounts[id].Folded
 	}
-	a.entriesRead += size
-	gap, err := a.gap(ctx, posted)
-	if err != nil {
-		return err
-	}
+	return gaps, b.subtractEntries(ctx, posted, gaps)
+}
+
+// postAbsentCopy posts another region's entry that has no row here. If the state includes it, only the row is restored.
+func (a *account) postAbsentCopy(e entry, gap int64) error {
 	if gap == e.fingerprint() {
 		a.putEntry(e, posted)
 		return nil
 	}
-	a.postingsIntact = gap == 0
 	return a.move(e, posted)
 }
 

@@ -139,6 +139,7 @@ func New[S any](ctx context.Context, p *branch.Participant, t Table[S]) (*Accoun
 	s.strictPayloads = t.StrictPayloads || t.StrictTries
 	s.strictTries = t.StrictTries
 	s.sets, s.limits = newPostingCache(), defaultReadLimits
+	s.answered = s.newAnsweredReads()
 	s.retain = t.Retain
 	s.posted = t.Posted
 	s.requireReservations = t.RequireReservations

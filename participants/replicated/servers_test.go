@@ -55,27 +55,81 @@ func (c *statementCounter) TraceQueryStart(ctx context.Context, _ *pgx.Conn, _ p
 
 func (*statementCounter) TraceQueryEnd(context.Context, *pgx.Conn, pgx.TraceQueryEndData) {}
 
-// After a promotion, an account with holds gets applies without an entry, repeats of them, and tries that it refuses.
-func TestAPromotedAccountTakesAFixedNumberOfStatements(t *testing.T) {
-	t.Parallel()
+// newCountedSite is newBatchSite on PostgreSQL.
+func newCountedSite(t *testing.T, users ...string) (*batchSite, *statementCounter) {
 	address, schema := databases["PostgreSQL"](t)
-	s := newBatchSite(t, func(*testing.T) (string, string) { return address, schema }, "hot")
-	s.batch(spendCall("open", "try", "hot", 1), spendCall("old", "apply", "hot", 1))
+	s := newBatchSite(t, func(*testing.T) (string, string) { return address, schema }, users...)
 	config, err := pgx.ParseConfig(address)
 	must(t, err)
-	var statements statementCounter
-	config.Tracer = &statements
+	statements := new(statementCounter)
+	config.Tracer = statements
 	db := stdlib.OpenDB(*config)
-	defer func() { must(t, db.Close()) }()
+	db.SetMaxOpenConns(8)
+	t.Cleanup(func() { must(t, db.Close()) })
 	b, err := barrier.New(db, barrier.PostgreSQL, barrier.Options{Schema: schema})
 	must(t, err)
 	p := branch.New(b, branch.Options{Timeout: time.Minute})
-	defer p.Close()
+	t.Cleanup(p.Close)
 	accounts, err := replicated.New(t.Context(), p, s.table())
 	must(t, err)
 	replicated.Handle(accounts, "spend", spend)
 	s.handler = p.Handler()
+	return s, statements
+}
 
+func TestCancelsWithoutATryShareTheirReads(t *testing.T) {
+	t.Parallel()
+	s, statements := newCountedSite(t, "hot")
+	s.batch(spendCall("open", "try", "hot", 1))
+	calls := make([]*batchpb.BranchCall, 400)
+	for n := range calls {
+		calls[n] = spendCall(fmt.Sprint("{hot}untried-", n), "cancel", "hot", 1)
+	}
+	statements.Store(0)
+	if got := s.batch(calls...); !slices.Equal(got, slices.Repeat([]uint32{200}, len(calls))) {
+		t.Fatalf("the answers are %v", got)
+	}
+	if got := statements.Load(); got >= int64(len(calls)) {
+		t.Errorf("%d statements for %d cancels", got, len(calls))
+	}
+}
+
+func TestAPageOfHistoryChecksItsAccountsTogether(t *testing.T) {
+	t.Parallel()
+	cost := func(accounts int) int64 {
+		var users []string
+		var calls []*batchpb.BranchCall
+		for n := range accounts {
+			user := fmt.Sprint("{page}", n)
+			users = append(users, user)
+			calls = append(calls, spendCall(user+"-first", "apply", user, 1), spendCall(user+"-second", "apply", user, 1))
+		}
+		slot := barrier.SlotOf(users[0])
+		source := newBatchSite(t, sqlite, users...)
+		target, statements := newCountedSite(t, users...)
+		target.ok("POST", "/lockstep/homes", fmt.Sprintf(`[{"slot":%d,"epoch":101,"here":false}]`, slot))
+		source.enable()
+		target.enable()
+		source.batch(calls...)
+		statements.Store(0)
+		_, err := byDigest(source.site, target.site).Restore(t.Context(), []int{slot}, func(string) {})
+		must(t, err)
+		if got := target.count("credits WHERE spent = 2"); got != accounts {
+			t.Fatalf("%d of %d accounts have both postings", got, accounts)
+		}
+		const authorsStatements = 2 // The table reads and updates one row at a time.
+		return statements.Load() - int64(authorsStatements*accounts)
+	}
+	if few, many := cost(2), cost(40); many > few {
+		t.Errorf("%d statements for 2 accounts, and %d for 40", few, many)
+	}
+}
+
+// After a promotion, an account with holds gets applies without an entry, repeats of them, and tries that it refuses.
+func TestAPromotedAccountTakesAFixedNumberOfStatements(t *testing.T) {
+	t.Parallel()
+	s, statements := newCountedSite(t, "hot")
+	s.batch(spendCall("open", "try", "hot", 1), spendCall("old", "apply", "hot", 1))
 	cost := func(size int) int64 {
 		var calls []*batchpb.BranchCall
 		for n := range size {

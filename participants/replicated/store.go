@@ -18,6 +18,7 @@ import (
 	"github.com/lockstep-tx/lockstep/participants/internal/sqlformat"
 	"github.com/lockstep-tx/lockstep/participants/internal/wholebatch"
 	"github.com/lockstep-tx/lockstep/participants/sqldb"
+	"github.com/lockstep-tx/lockstep/region/batching"
 	"github.com/lockstep-tx/lockstep/region/format"
 )
 
@@ -58,6 +59,7 @@ type store struct {
 	recent              recentCache
 	counts              groupCounts
 	limits              readLimits
+	answered            *batching.Merger[answeredBranch]
 
 	definitions *lifecycle.Store
 

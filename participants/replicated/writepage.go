@@ -160,11 +160,19 @@ func (s *store) writeEnded(ctx context.Context, tx *sql.Tx, content pageContent)
 	for _, r := range fresh {
 		isFresh[r.Key()] = isFresh[r.Key()] || r.Op == barrier.OpConfirm
 	}
-	for _, e := range slices.DeleteFunc(postings, func(e entry) bool { return !isFresh[e.key()] }) {
+	postings = slices.DeleteFunc(postings, func(e entry) bool { return !isFresh[e.key()] })
+	if err := b.markIntact(ctx, postings, nil); err != nil {
+		return err
+	}
+	gaps, err := b.postingGaps(ctx, postings)
+	if err != nil {
+		return err
+	}
+	for _, e := range postings {
 		if err := s.CheckPayload(e.Handler, barrier.OpConfirm, []byte(e.Payload)); err != nil {
 			return err
 		}
-		if err := b.change(e.Account, func(a *account) error { return a.postCopy(ctx, e) }); err != nil {
+		if err := b.change(e.Account, func(a *account) error { return a.postCopy(ctx, e, gaps[e.Account]) }); err != nil {
 			return fmt.Errorf("post branch %s of %s to account %q: %w", e.Branch, e.Gid, e.Account, err)
 		}
 	}
@@ -194,8 +202,8 @@ func (s *store) loadOrOpen(ctx context.Context, tx *sql.Tx, ids []string, openin
 	return b, nil
 }
 
-// postCopy posts an entry that the account's home has posted.
-func (a *account) postCopy(ctx context.Context, e entry) error {
+// postCopy posts an entry that the account's home has posted. gap is from postingGaps.
+func (a *account) postCopy(ctx context.Context, e entry, gap int64) error {
 	if a.row == "" {
 		a.row = a.Current
 	}
@@ -204,7 +212,7 @@ func (a *account) postCopy(ctx context.Context, e entry) error {
 	case err != nil:
 		return err
 	case local.State == absent:
-		return a.postAbsentCopy(ctx, local)
+		return a.postAbsentCopy(local, gap)
 	}
 	return a.end(local, posted)
 }

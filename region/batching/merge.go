@@ -1,6 +1,7 @@
 package batching
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"sync"
@@ -10,7 +11,7 @@ import (
 // MaxKeys is the most keys in a merged request.
 const MaxKeys = 256
 
-// patience is how long an unanswered request holds back the next one.
+// patience is the default of Merger.Patience.
 const patience = 25 * time.Millisecond
 
 // Merger sends concurrent reads in one request. The first read leaves at once, and those that arrive meanwhile form the next
@@ -20,6 +21,8 @@ type Merger[V any] struct {
 	Fetch func(ctx context.Context, keys []string) (map[string]V, error)
 	// Timeout bounds one Fetch.
 	Timeout time.Duration
+	// Patience is how long an unanswered request holds back the next one. The default is 25 ms.
+	Patience time.Duration
 	// Interval returns the least time between two requests that are not full. It may be nil.
 	Interval func() time.Duration
 
@@ -83,7 +86,7 @@ func (m *Merger[V]) send() {
 		}
 		select {
 		case <-requests[len(requests)-1].done:
-		case <-time.After(patience):
+		case <-time.After(cmp.Or(m.Patience, patience)):
 		}
 		if m.Interval != nil && len(requests) == 1 {
 			time.Sleep(m.Interval() - time.Since(sent))
