@@ -41,7 +41,7 @@ func (c *fakeCoordinator) call(tx client.Tx, op string) error {
 	return nil
 }
 
-func (c *fakeCoordinator) Execute(_ context.Context, tx client.Tx, _ client.Until) (client.State, error) {
+func (c *fakeCoordinator) Execute(ctx context.Context, tx client.Tx, _ client.Until) (client.State, error) {
 	if err := checkSize(tx); err != nil {
 		return client.State{}, err
 	}
@@ -67,7 +67,7 @@ func (c *fakeCoordinator) Execute(_ context.Context, tx client.Tx, _ client.Unti
 	if err := c.call(tx, end); err != nil {
 		c.t.Errorf("%s of %s: %v", end, tx.Gid, err)
 	}
-	if after {
+	if after || ctx.Err() != nil {
 		return client.State{}, crashed
 	}
 	return client.State{Transaction: state}, nil

@@ -1,6 +1,7 @@
 package payments
 
 import (
+	"context"
 	"fmt"
 	"math/rand/v2"
 	"net/http/httptest"
@@ -34,6 +35,19 @@ func TestACardIsChargedOnce(t *testing.T) {
 	if text := f.operator("GET /payments/"+v.Attempts[0].OrderID, "", 200, v.ID); strings.Contains(text, goodCard) {
 		t.Errorf("a response has the card token: %s", text)
 	}
+	f.balanced()
+}
+
+func TestAPaymentProceedsIfItsClientLeavesDuringTheCommit(t *testing.T) {
+	f := newFixture(t)
+	ctx, leave := context.WithCancel(t.Context())
+	defer leave()
+	f.coordinator.crash = func() (before, after bool) {
+		leave()
+		return false, false
+	}
+	serve(f.PublicHandler(), f.request("shop", pay, card("1", 1000, "")).WithContext(ctx))
+	equal(t, "attempts", states(f.want(pay, card("1", 1000, ""), 200, "")), []string{"cheap paid"})
 	f.balanced()
 }
 

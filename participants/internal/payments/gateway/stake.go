@@ -42,8 +42,12 @@ func (p *Payment) stake() core.Stake {
 func (p *Payment) HasReleasedOrder() bool { return p.Claimant != "" && !p.stake().Claimed }
 
 // commitPayment commits a payment's changes together with the change of its stake.
-func (s *Service) commitPayment(ctx context.Context, before core.Stake, p *Payment, changes []store.Change) error {
-	defer func(began time.Time) { s.commitTime.Store(int64(s.Store.Now().Sub(began))) }(s.Store.Now())
+func (s *Service) commitPayment(ctx context.Context, before core.Stake, p *Payment, changes []store.Change) (err error) {
+	defer func(began time.Time) {
+		if !errors.Is(err, store.ErrConflict) { // That may have ended without a transaction.
+			s.commitTime.Store(int64(s.Store.Now().Sub(began)))
+		}
+	}(s.Store.Now())
 	labels := map[string]string{"payment_id": p.ID, "order_no": p.Request.OrderNo}
 	if p.stake() == before {
 		return s.Store.CommitWith(ctx, labels, nil, changes...)

@@ -54,6 +54,7 @@ type Store struct {
 	db          *sql.DB
 	dialect     sqldb.Dialect
 	rows        *bulk.Table
+	writers     writers
 
 	// These are nil without an Index.
 	index            Index
@@ -165,11 +166,25 @@ func (AbortError) Unwrap() error { return ErrConflict }
 
 // Commit applies all changes or none. Each call is a new transaction, so of two equal writes only one returns nil.
 func (s *Store) Commit(ctx context.Context, changes ...Change) error {
-	return s.CommitWith(ctx, nil, nil, changes...)
+	return s.writers.inTurn(ctx, changes, func() error { return s.execute(ctx, s.transaction(nil, nil, changes)) })
 }
 
 // CommitWith is Commit with labels, and further branches at other participants. In their After, "1" is the first change.
+// Once begun, it waits for the outcome until ctx's deadline, even if the client leaves. Only the process that knows the outcome
+// of a payment's commit may call its channel.
 func (s *Store) CommitWith(ctx context.Context, labels map[string]string, others []client.Branch, changes ...Change) error {
+	return s.writers.inTurn(ctx, changes, func() error {
+		lasting := ctx
+		if deadline, isLimited := ctx.Deadline(); isLimited && ctx.Err() == nil {
+			var cancel context.CancelFunc
+			lasting, cancel = context.WithDeadline(context.WithoutCancel(ctx), deadline)
+			defer cancel()
+		}
+		return s.execute(lasting, s.transaction(labels, others, changes))
+	})
+}
+
+func (s *Store) transaction(labels map[string]string, others []client.Branch, changes []Change) client.Tx {
 	_, _, tag := Split(changes[0].Account)
 	tx := client.Tx{Gid: "{" + tag + "}" + s.name + "-" + rand.Text(), Labels: labels, Options: client.Options{Durability: client.Global, Timeout: 15 * time.Second}}
 	tx.Branches = s.branches(changes)
@@ -177,6 +192,11 @@ func (s *Store) CommitWith(ctx context.Context, labels map[string]string, others
 		b.ID = strconv.Itoa(len(tx.Branches) + 1)
 		tx.Branches = append(tx.Branches, b)
 	}
+	return tx
+}
+
+// execute repeats a transaction until it has an outcome.
+func (s *Store) execute(ctx context.Context, tx client.Tx) error {
 	for {
 		state, err := s.coordinator.Execute(ctx, tx, client.Settled)
 		switch {
