@@ -59,7 +59,7 @@ func (s *Server) probeComponents(ctx context.Context) (components []health.Compo
 	}
 	members := s.regions.arbiter.CheckMembers(ctx)
 	probes.Wait()
-	markOverloaded(components, func(name string) (bool, bool) {
+	markOverloaded(components, func(name string) paths.Progress {
 		return s.paths.Progress(paths.Key{Kind: paths.Calls, Entry: s.cfg.Region, Home: s.cfg.Region, Participant: name}, began)
 	})
 	for endpoint, err := range members {
@@ -70,14 +70,20 @@ func (s *Server) probeComponents(ctx context.Context) (components []health.Compo
 }
 
 // markOverloaded marks the participants that are only slow.
-// One that commits calls while its probe waits shows an overload. That also excuses an idle one, which may share its servers.
-func markOverloaded(components []health.Component, progress func(name string) (hasCommitted, mostlyFails bool)) {
+// One that commits calls while its probe waits shows an overload, however many other calls time out.
+// That also excuses an idle one, which may share its servers.
+func markOverloaded(components []health.Component, progress func(name string) paths.Progress) {
 	var slow []*health.Component
 	isOverloaded := false
 	for i, c := range components {
-		if hasCommitted, mostlyFails := progress(c.Name); c.HasTimedOut && !mostlyFails {
+		recent := progress(c.Name)
+		failed := recent.Failed
+		if !recent.HasCommitted {
+			failed += recent.TimedOut
+		}
+		if c.HasTimedOut && failed <= recent.Succeeded {
 			slow = append(slow, &components[i])
-			isOverloaded = isOverloaded || hasCommitted
+			isOverloaded = isOverloaded || recent.HasCommitted
 		}
 	}
 	for _, c := range slow {

@@ -45,9 +45,13 @@ func (t *Tracker) Request(key Key, req engine.Request, took time.Duration, err e
 func (t *Tracker) Call(key Key, result engine.CallResult) {
 	switch result.Outcome {
 	case txn.Done, txn.Refused, txn.Ongoing:
-		t.add(key, outcomes{succeeded: 1, hasCommitted: result.Outcome == txn.Done}, "")
+		t.add(key, outcomes{succeeded: 1, hasCommitted: result.Outcome == txn.Done && result.Call.Op != txn.OpCancel}, "")
 	case txn.Unknown:
-		t.Failed(key, withoutAnswer(result))
+		failure := outcomes{failed: 1}
+		if limit := result.Call.Timeout; limit > 0 && result.Took >= limit*9/10 { // The participant may give up first.
+			failure.timedOut = 1
+		}
+		t.add(key, failure, withoutAnswer(result))
 	case txn.Stale, txn.Deferred:
 	}
 }

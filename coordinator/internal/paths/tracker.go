@@ -41,7 +41,9 @@ type second struct {
 
 type outcomes struct {
 	succeeded, failed, waiting int
-	hasCommitted               bool
+	// timedOut is a part of failed.
+	timedOut     int
+	hasCommitted bool
 }
 
 // tallyOf needs t.mu.
@@ -87,6 +89,7 @@ func (t *Tracker) add(key Key, more outcomes, cause string) {
 	}
 	s.succeeded += more.succeeded
 	s.failed += more.failed
+	s.timedOut += more.timedOut
 	s.waiting += more.waiting
 	p.used = now
 	if more.hasCommitted {
@@ -100,16 +103,31 @@ func (t *Tracker) add(key Key, more outcomes, cause string) {
 	}
 }
 
-// Progress reports whether a branch call on a path has taken effect after a time, and whether most of its recent work has failed.
-func (t *Tracker) Progress(key Key, since time.Time) (hasCommitted, mostlyFails bool) {
+// Progress summarizes the recent branch calls on a path.
+type Progress struct {
+	// HasCommitted means that a call has taken effect. A cancel does not count, because it may need no account.
+	HasCommitted bool
+	// Failed leaves out the calls that TimedOut.
+	Succeeded, Failed, TimedOut int
+}
+
+// Progress sets HasCommitted only for a call after a time.
+func (t *Tracker) Progress(key Key, since time.Time) Progress {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	p := t.paths[key]
 	if p == nil {
-		return false, false
+		return Progress{}
 	}
-	recent := p.path(key, time.Now())
-	return p.committed.After(since), recent.Failed > recent.Succeeded
+	recent, now := Progress{HasCommitted: p.committed.After(since)}, time.Now().Unix()
+	for _, s := range p.seconds {
+		if now-s.at < windowSeconds {
+			recent.Succeeded += s.succeeded
+			recent.Failed += s.failed - s.timedOut
+			recent.TimedOut += s.timedOut
+		}
+	}
+	return recent
 }
 
 // probed notes a probe's result. A failure is reported once it has been repeated, or at once if it is final.
