@@ -98,7 +98,7 @@ func (s *Server) trimCutoff(ctx context.Context, now time.Time) (int64, error) {
 // probeForReport returns the parts of this coordinator's report that take time to find.
 func (s *Server) probeForReport(ctx context.Context, phase survival.Phase) (report survival.Report) {
 	var probes sync.WaitGroup
-	probes.Go(func() { report.FailingService = s.failingService(ctx) })
+	probes.Go(func() { report.FailingService, report.LacksService = s.failingService(ctx) })
 	probes.Go(func() { report.Unreachable = s.controlService().Monitor().Unreachable(ctx, s.cfg.Region, probeTimeout) })
 	probes.Go(func() { report.Blocked = s.blockedRegions(ctx) })
 	probes.Wait()
@@ -140,13 +140,13 @@ func (s *Server) probeForReport(ctx context.Context, phase survival.Phase) (repo
 	return report
 }
 
-// failingService returns survival.Report.FailingService.
-func (s *Server) failingService(ctx context.Context) string {
+// failingService returns survival.Report.FailingService and LacksService.
+func (s *Server) failingService(ctx context.Context) (name string, isLacking bool) {
 	table := s.regions.place.Registry().Table()
 	if table == nil {
-		return ""
+		return "", false
 	}
 	components, _ := s.probeComponents(ctx)
 	s.regions.lacksMember.Store(slices.ContainsFunc(components, func(c health.Component) bool { return c.Kind == health.ArbiterMember && !c.Up }))
-	return control.FailingService(table, components)
+	return control.FailingService(table, components), control.LacksService(table, components)
 }

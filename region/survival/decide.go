@@ -314,9 +314,10 @@ func (v *View) rejoin(h *Health) Action {
 }
 
 // rebuild recovers a region that answers but is not healthy, as when its stores are refused. The region stays out.
-// This may never succeed, so it is the last step.
+// This may never succeed, so it is the last step. A region keeps its cover while the recovery could only wait for a participant.
 func (v *View) rebuild(h *Health) Action {
-	if h.Healthy == 0 && v.mayRecover(h) {
+	keepsCover := v.Roster.Regions[h.Name].Covered && h.all(func(r Report) bool { return r.LacksService })
+	if h.Healthy == 0 && !keepsCover && v.mayRecover(h) {
 		return Action{Kind: Recover, Region: h.Name, Why: "it answers again"}
 	}
 	return Action{}

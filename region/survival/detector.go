@@ -28,6 +28,8 @@ type Report struct {
 	// FailingStore names its etcd or journal, and FailingService a replicated participant, if that commits nothing.
 	FailingStore   string `json:"failing_store,omitempty"`
 	FailingService string `json:"failing_service,omitempty"`
+	// LacksService means that a failing participant has no fault that a recovery could repair.
+	LacksService bool `json:"lacks_service,omitempty"`
 	// Unreachable lists the regions whose coordinators do not answer this one.
 	Unreachable []string `json:"unreachable,omitempty"`
 	// Blocked lists those whose gRPC addresses or replicated participants do not answer it. That may include its own.

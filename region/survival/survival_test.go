@@ -83,6 +83,8 @@ func TestDecide(t *testing.T) {
 		{"returned without reports", changes{westOut, taken, silent}, Action{Kind: Recover, Region: "west"}},
 		{"cut off from a third region", changes{westOut, taken, cutOffNorth}, Action{}},
 		{"a recovery ends the cover", changes{is("west", Member{Covered: true}), taken}, west(Record, Member{})},
+		{"the cover lasts while a participant is down", changes{is("west", Member{Covered: true}), taken,
+			func(v *View) { v.Regions[1].Healthy, v.Regions[1].Reports[0].LacksService = 0, true }}, Action{}},
 		{"over the budget", changes{is("west", Member{Covered: true}), taken, func(v *View) { v.OverBudget = true }}, west(Record, Member{Trimmed: true})},
 		{"outcomes would expire", changes{is("west", Member{LeftMillis: 1}), taken, func(v *View) { v.KeepFor, v.NowMillis = time.Second, 2000 }},
 			west(Record, Member{Trimmed: true, LeftMillis: 1})},

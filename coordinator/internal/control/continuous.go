@@ -36,6 +36,13 @@ func FailingService(table *registry.Table, components []health.Component) string
 	return ""
 }
 
+// LacksService returns survival.Report.LacksService.
+func LacksService(table *registry.Table, components []health.Component) bool {
+	return FailingService(table, slices.DeleteFunc(slices.Clone(components), needsRecovery)) != ""
+}
+
+func needsRecovery(c health.Component) bool { return c.Store != "" }
+
 // CannotCommit names the store or participant that stops all of a region's answering coordinators, or returns "".
 func (s Monitor) CannotCommit(ctx context.Context, region string) (string, error) {
 	return s.failingPart(ctx, region, func(health.Component) bool { return false })
@@ -43,7 +50,7 @@ func (s Monitor) CannotCommit(ctx context.Context, region string) (string, error
 
 // lacksServer is CannotCommit, except that a participant whose database only needs a recovery does not count.
 func (s Monitor) lacksServer(ctx context.Context, region string) (bool, error) {
-	part, err := s.failingPart(ctx, region, func(c health.Component) bool { return c.Store != "" })
+	part, err := s.failingPart(ctx, region, needsRecovery)
 	return part != "", err
 }
 
