@@ -18,6 +18,8 @@ func Obstacle(roster Roster, owners *slot.Map, regions []Health) string {
 		switch state := roster.Regions[h.Name].State; {
 		case roster.Regions[h.Name].Trimmed:
 			unfit = append(unfit, fmt.Sprintf("region %s is out, and the arbiter no longer keeps a copy of finished commits for it", h.Name))
+		case roster.Regions[h.Name].Covered:
+			unfit = append(unfit, fmt.Sprintf("region %s is out, and the arbiter keeps what it lacks", h.Name))
 		case state != Current:
 			unfit = append(unfit, fmt.Sprintf("region %s is %s", h.Name, state))
 		case len(h.Reports) == 0:
@@ -31,7 +33,7 @@ func Obstacle(roster Roster, owners *slot.Map, regions []Health) string {
 	if len(regions)-len(unfit) >= 2 {
 		return ""
 	}
-	return strings.Join(append(unfit, "no second region has every commit and could take over"), "; ")
+	return strings.Join(append(unfit, "no second region is ready to take over"), "; ")
 }
 
 func enteringObstacle(v *View) string {

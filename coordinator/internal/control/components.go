@@ -38,6 +38,7 @@ func (s Monitor) StatusWithoutArbiter(ctx context.Context, cause error) (*Status
 		return nil, cause
 	}
 	s.addComponents(ctx, out, fmt.Errorf("no majority answers from here: %w", cause))
+	out.addSurvivalWithoutArbiter()
 	out.Issues = issues(out.Regions, "", DriftStatus{}, out.addIssues)
 	return out, nil
 }

@@ -30,7 +30,7 @@ type Status struct {
 	// Operation is the handover or failover in progress.
 	Operation *failover.Run `json:"operation,omitempty"`
 	Drift     DriftStatus   `json:"drift"`
-	// Arbiter has the arbiter and its members. If the first is down, only Regions and Issues are also set.
+	// Arbiter has the arbiter and its members. If the first is down, only Regions, Survival and Issues are also set.
 	Arbiter []health.Component `json:"arbiter,omitempty"`
 	// Survival is set with --survive region.
 	Survival *Survival `json:"survival,omitempty"`
@@ -128,8 +128,16 @@ func (s Monitor) Status(ctx context.Context) (*Status, error) {
 		return nil, err
 	}
 	out.Drift.holdBack(regions)
-	out.Issues = issues(regions, progressText(out.Operation, owners), out.Drift, out.addIssues, out.Survival.addIssues)
+	out.Issues = out.listIssues(owners)
 	return out, nil
+}
+
+func (status *Status) listIssues(owners *slot.Map) []Issue {
+	var operation string
+	if !status.hasAutomaticOperation() {
+		operation = progressText(status.Operation, owners)
+	}
+	return issues(status.Regions, operation, status.Drift, status.addIssues, status.addSurvivalIssues)
 }
 
 // regions asks the arbiter and every coordinator.

@@ -24,6 +24,8 @@ type Survival struct {
 	Problems []string `json:"problems,omitempty"`
 	// Pinned lists the participants whose accounts are unavailable with their region.
 	Pinned []string `json:"pinned,omitempty"`
+
+	roster survival.Roster
 }
 
 // Unreachable returns the other regions of which no coordinator answers, not even with an error.
@@ -39,7 +41,7 @@ func (s Monitor) Unreachable(ctx context.Context, self string, limit time.Durati
 
 // addSurvival leaves Survival nil in a deployment that does not use the mode.
 func (s Monitor) addSurvival(ctx context.Context, status *Status, owners *slot.Map) error {
-	if !survival.AnyStrict(owners) && !slices.ContainsFunc(status.Regions, func(r Region) bool { return r.Status != nil && r.Status.WantsSurvival }) {
+	if !survival.AnyStrict(owners) && !status.wantsSurvival() {
 		return nil
 	}
 	ctx, cancel := s.within(ctx)
@@ -52,7 +54,7 @@ func (s Monitor) addSurvival(ctx context.Context, status *Status, owners *slot.M
 	if err := errors.Join(reportsErr, rosterErr, policyErr, tableErr, votersErr); err != nil {
 		return fail(Unavailable, checkArbiter, "%w", err)
 	}
-	found := &Survival{Regions: map[string]string{}}
+	found := &Survival{Regions: map[string]string{}, roster: roster}
 	var names []string
 	for _, r := range status.Regions {
 		names = append(names, r.Region)
@@ -88,28 +90,17 @@ func (s Monitor) addSurvival(ctx context.Context, status *Status, owners *slot.M
 	return nil
 }
 
-// isUnattended reports whether the coordinators fail regions over and recover them.
-func (s *Survival) isUnattended() bool { return s != nil && len(s.Regions) > 0 }
+func (status *Status) wantsSurvival() bool {
+	return slices.ContainsFunc(status.Regions, func(r Region) bool { return r.Status != nil && r.Status.WantsSurvival })
+}
 
-const survivalRunbook = "survive-region.md#when-it-needs-you"
-
-// addIssues also withdraws the advice to do by hand what the coordinators are doing.
-func (s *Survival) addIssues(l *issueList) {
-	if s == nil {
-		return
-	}
-	for rank := range l {
-		for i := range l[rank] {
-			if issue := &l[rank][i]; s.isUnattended() && (issue.Action.Kind == WatchRegion || issue.Action.Kind == RecoverRegion || issue.Action.Kind == ListInDoubt) {
-				issue.Effect = "While another region is current, the coordinators fail over, recover and fail back automatically."
-				issue.Action, issue.Runbook = Action{Kind: ShowStatus}, survivalRunbook
-			}
-		}
-	}
-	for _, problem := range s.Problems {
-		l.add(rankOperation, survivalRunbook, Action{Kind: ShowStatus}, "an automatic step has failed, and is retried: %s", problem)
-	}
-	if !s.Survives {
-		l.add(rankRedundancy, survivalRunbook, Action{Kind: ShowStatus}, "the deployment would not survive the loss of a region: %s", s.Why)
+// addSurvivalWithoutArbiter follows addComponents.
+func (status *Status) addSurvivalWithoutArbiter() {
+	if status.wantsSurvival() {
+		status.Survival = &Survival{Why: "no majority of the arbiter answers"}
+		status.Arbiter[0].Effect = "With --survive region, every payment gets 503 until a majority runs. Payments then resume automatically."
 	}
 }
+
+// isUnattended reports whether the coordinators fail regions over and recover them.
+func (s *Survival) isUnattended() bool { return s != nil && len(s.Regions) > 0 }

@@ -18,6 +18,9 @@ import (
 	"github.com/lockstep-tx/lockstep/region/survival"
 )
 
+// unattendedReason starts the reason of each automatic operation.
+const unattendedReason = "--survive region"
+
 // Unattended carries out the actions of package survival with the operator's failover and recovery.
 type Unattended struct {
 	s     Recovery
@@ -63,6 +66,9 @@ func (u Unattended) Perform(ctx context.Context, action survival.Action, owners 
 	}
 	if err != nil {
 		return err
+	}
+	if action.Kind == survival.Promote && action.Region != u.self { // That step has only put a failed region out.
+		action.Kind = survival.Record
 	}
 	return u.s.Audit(ctx, u.actor, "survive region", fmt.Sprintf("%s %s: %s", action.Kind, cmp.Or(action.Region, "the deployment"), action.Why), "")
 }
@@ -199,7 +205,7 @@ func (u Unattended) planTakeover(ctx context.Context, from string) (*FailoverPla
 	}
 	p := &FailoverPlan{owners: state.owners}
 	p.selectSlots(req, state, allSlots, &failover.Loss{Evidence: failover.Epoch, Risk: slot.Risk{Policy: slot.Allow, Complete: true}})
-	p.Plan.Who, p.Plan.Why = u.s.nameOf(u.actor), "--survive region"
+	p.Plan.Who, p.Plan.Why = u.s.nameOf(u.actor), unattendedReason
 	u.s.failovers.addFindings(ctx, p)
 	return p, nil
 }

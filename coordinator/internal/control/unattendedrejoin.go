@@ -81,7 +81,7 @@ func (u Unattended) lag(ctx context.Context, region string, goal map[[2]int]uint
 
 func unattendedRecovery(action survival.Action) RecoverRequest {
 	req := DefaultRecovery()
-	req.Region, req.Reason = action.Region, "--survive region: "+action.Why
+	req.Region, req.Reason = action.Region, unattendedReason+": "+action.Why
 	return req
 }
 

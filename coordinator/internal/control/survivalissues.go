@@ -1,0 +1,94 @@
+package control
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/lockstep-tx/lockstep/coordinator/internal/health"
+	"github.com/lockstep-tx/lockstep/region/failover"
+	"github.com/lockstep-tx/lockstep/region/survival"
+)
+
+// This file has the issues and the advice of a deployment with --survive region.
+
+const survivalRunbook = "survive-region.md#when-it-needs-you"
+
+// addSurvivalIssues must follow the issues of the regions.
+func (status *Status) addSurvivalIssues(l *issueList) {
+	s := status.Survival
+	if s == nil {
+		return
+	}
+	if s.isUnattended() {
+		s.withdrawManualSteps(l)
+		status.addLastCurrentRegion(l)
+	}
+	if status.hasAutomaticOperation() {
+		l.add(rankOperation, survivalRunbook, Action{Kind: ShowStatus}, "%s is in progress, and needs no command", Describe(status.Operation))
+	}
+	for _, problem := range s.Problems {
+		l.add(rankOperation, survivalRunbook, Action{Kind: ShowStatus}, "an automatic step has failed, and is retried: %s", problem)
+	}
+	if !s.Survives {
+		l.add(rankRedundancy, survivalRunbook, Action{Kind: ShowStatus}, "the deployment would not survive the loss of a region: %s", s.Why)
+	}
+}
+
+func (status *Status) hasAutomaticOperation() bool {
+	run := status.Operation
+	return status.Survival.isUnattended() && run != nil && run.Status == failover.Running && strings.HasPrefix(run.Plan.Why, unattendedReason)
+}
+
+// withdrawManualSteps replaces the advice to do by hand what the coordinators are doing.
+func (s *Survival) withdrawManualSteps(l *issueList) {
+	for rank := range l {
+		for i := range l[rank] {
+			issue := &l[rank][i]
+			switch issue.Action.Kind {
+			case RecoverRegion:
+				issue.Effect = s.nextStepOf(issue.Action.Region)
+			case WatchRegion, ListInDoubt:
+				issue.Effect = "While another region is current, the coordinators fail over, recover and fail back automatically."
+			default:
+				continue
+			}
+			issue.Action = Action{Kind: ShowStatus}
+			issue.Runbook = survivalRunbook
+		}
+	}
+}
+
+func (s *Survival) nextStepOf(region string) string {
+	switch m := s.roster.Regions[region]; {
+	case m.State != survival.Current:
+		return "A current region recovers it automatically once its servers and links work. It is listed as out until then."
+	case m.Failovers > 1:
+		return fmt.Sprintf("It has been failed over %d times, so it must stay healthy for at least %.0f minutes before its slots return automatically.",
+			m.Failovers, survival.FailbackWait(m, 0).Minutes())
+	}
+	return "Its slots return automatically once it has been healthy for --failback-after, and every region has recovered."
+}
+
+// addLastCurrentRegion puts the one outage first that only a person can end.
+func (status *Status) addLastCurrentRegion(l *issueList) {
+	var failed []string
+	for _, r := range status.Regions {
+		m := status.Survival.roster.Regions[r.Region]
+		isCurrent := m.State == survival.Current
+		if isRunning := r.Status != nil || r.Rejects; isRunning && (isCurrent || m.Covered) {
+			return
+		}
+		if isCurrent {
+			failed = append(failed, r.Region)
+		}
+	}
+	if len(failed) == 0 {
+		return
+	}
+	others := l[rankStopped]
+	l[rankStopped] = nil
+	impact := health.Impact{Runbook: survivalRunbook, Critical: true,
+		Effect: "While it is down, every payment gets 503. No other running region has every commit, so none takes over."}
+	l.addImpact(rankStopped, impact, Action{Kind: CheckRegion, Region: failed[0]}, "no current region answers; bring %s back", strings.Join(failed, " or "))
+	l[rankStopped] = append(l[rankStopped], others...)
+}

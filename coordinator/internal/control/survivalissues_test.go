@@ -1,0 +1,51 @@
+package control
+
+import (
+	"errors"
+	"strings"
+	"testing"
+
+	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/health"
+	"github.com/lockstep-tx/lockstep/region/failover"
+	"github.com/lockstep-tx/lockstep/region/slot"
+	"github.com/lockstep-tx/lockstep/region/survival"
+)
+
+func TestStatusLeadsWithWhatSurvivalNeeds(t *testing.T) {
+	current := survival.Member{State: survival.Current}
+	westFails := func(s *Status) { s.Regions[1].Status = nil }
+	moves := func(why string) func(*Status) {
+		return func(s *Status) { s.Operation = &failover.Run{Status: failover.Running, Plan: failover.Plan{Why: why}} }
+	}
+	for name, c := range map[string]struct {
+		east   survival.Member
+		change func(*Status)
+		text   string
+		next   Action
+	}{
+		"the last current region":  {survival.Member{}, westFails, "bring west back", Action{Kind: CheckRegion, Region: "west"}},
+		"a covered region follows": {survival.Member{Covered: true}, westFails, "automatically", Action{Kind: ShowStatus}},
+		"a relapse":                {survival.Member{State: survival.Current, Failovers: 3}, func(*Status) {}, "20 minutes", Action{Kind: ShowStatus}},
+		"an automatic failback":    {current, moves(unattendedReason + ": it is current"), "needs no command", Action{Kind: ShowStatus}},
+		"an operator's handover":   {current, moves("maintenance"), "interrupted", Action{Kind: Resume}},
+		"no majority": {current, func(s *Status) {
+			s.Arbiter[0] = health.Observed(health.Arbiter, "", "", errors.New("no leader"))
+			s.addSurvivalWithoutArbiter()
+		}, "every payment gets 503", Action{Kind: CheckArbiter}},
+	} {
+		status := &Status{
+			Arbiter: []health.Component{{Up: true}},
+			Regions: []Region{
+				{Region: "east", Away: 512, Status: &adminclient.RegionStatus{WantsSurvival: true}},
+				{Region: "west", Slots: map[slot.Status]int{slot.Active: slot.Count}, Status: &adminclient.RegionStatus{WantsSurvival: true}},
+			},
+			Survival: &Survival{Regions: map[string]string{"west": "current"}, roster: survival.Roster{Regions: map[string]survival.Member{"east": c.east, "west": current}}},
+		}
+		c.change(status)
+		first := status.listIssues(&slot.Map{})[0]
+		if !strings.Contains(first.Summary+first.Effect, c.text) || first.Action.Kind != c.next.Kind || first.Action.Region != c.next.Region {
+			t.Errorf("%s: the first issue is %+v", name, first)
+		}
+	}
+}
