@@ -52,7 +52,10 @@ func (r *Request) submit(op Operation, key string) Action {
 // because the repeat then submits the same gids as the original; see attempts.go.
 func (r *Request) judge() Action {
 	t := &r.task
-	if r.View[t.key].isBoundToAnother(t.Operation) && !mutant.On(mutant.IgnoreKeyBinding) {
+	if key := r.View[t.key]; key.isBoundToAnother(t.Operation) && !mutant.On(mutant.IgnoreKeyBinding) {
+		if key.Stale != nil && len(key.Events) == 0 { // A failover may have aborted the try that binds it.
+			return r.fail(key.Stale)
+		}
 		return r.fail(payment.NewProblem("key_reused", "", "it was used with another body"))
 	}
 	log, payer := r.View[t.Account], r.View[t.Payer()]
