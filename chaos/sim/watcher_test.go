@@ -57,6 +57,7 @@ func (c *watcher) publish() {
 	}
 	if d.suffers(c.site, serviceDown) {
 		r.FailingService = "the ledger"
+		r.LacksService = true
 	}
 	for _, s := range d.sites {
 		if !d.calls(c.site, s) {

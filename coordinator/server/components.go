@@ -69,8 +69,11 @@ func (s *Server) probeComponents(ctx context.Context) (components []health.Compo
 	return components, blocked
 }
 
+// timeoutsPerSuccess separates an overloaded participant from one that serves almost nobody.
+const timeoutsPerSuccess = 20
+
 // markOverloaded marks the participants that are only slow.
-// One that commits calls while its probe waits shows an overload, however many other calls time out.
+// One that commits calls while its probe waits shows an overload, even if most calls time out.
 // That also excuses an idle one, which may share its servers.
 func markOverloaded(components []health.Component, progress func(name string) paths.Progress) {
 	var slow []*health.Component
@@ -78,7 +81,7 @@ func markOverloaded(components []health.Component, progress func(name string) pa
 	for i, c := range components {
 		recent := progress(c.Name)
 		failed := recent.Failed
-		if !recent.HasCommitted {
+		if !recent.HasCommitted || recent.TimedOut > timeoutsPerSuccess*recent.Succeeded {
 			failed += recent.TimedOut
 		}
 		if c.HasTimedOut && failed <= recent.Succeeded {

@@ -29,6 +29,7 @@ func TestOnlyAnOverloadExcusesAFailedProbe(t *testing.T) {
 		"nothing takes effect":     {true, []engine.CallResult{{Call: try, Outcome: txn.Refused}, {Call: try, Outcome: txn.Ongoing}}, 2},
 		"most calls fail":          {true, []engine.CallResult{done, failed, failed}, 2},
 		"most calls time out":      {true, []engine.CallResult{done, late, late}, 0},
+		"nearly all time out":      {true, append(slices.Repeat([]engine.CallResult{late}, timeoutsPerSuccess+1), done), 2},
 		"only cancels succeed":     {true, []engine.CallResult{cancelled, late}, 2},
 		"the probe got an error":   {false, []engine.CallResult{done}, 2},
 	} {
