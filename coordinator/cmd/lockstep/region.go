@@ -139,8 +139,11 @@ func (c *regionStatusCmd) print(e *env, o *opened, status *control.Status) error
 	if err := w.Flush(); err != nil {
 		return err
 	}
-	if err := printHealth(e, status); err != nil || arbiterFailure(status) != nil {
+	if err := printHealth(e, status); err != nil {
 		return err
+	}
+	if arbiterFailure(status) != nil {
+		return printSurvival(e, status.Survival)
 	}
 	printAccounts(e, status.Regions)
 	printRetention(e.out, status.Regions)

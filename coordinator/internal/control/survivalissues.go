@@ -2,10 +2,12 @@ package control
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/lockstep-tx/lockstep/coordinator/internal/health"
 	"github.com/lockstep-tx/lockstep/region/failover"
+	"github.com/lockstep-tx/lockstep/region/slot"
 	"github.com/lockstep-tx/lockstep/region/survival"
 )
 
@@ -19,12 +21,14 @@ func (status *Status) addSurvivalIssues(l *issueList) {
 	if s == nil {
 		return
 	}
+	if failed := status.lastCurrentRegions(); len(failed) > 0 {
+		l.addLastCurrent(failed)
+	}
 	if s.isUnattended() {
 		s.withdrawManualSteps(l)
-		status.addLastCurrentRegion(l)
 	}
 	if status.hasAutomaticOperation() {
-		l.add(rankOperation, survivalRunbook, Action{Kind: ShowStatus}, "%s is in progress, and needs no command", Describe(status.Operation))
+		l.add(rankOperation, survivalRunbook, Action{Kind: ShowStatus}, "%s is in progress, and the coordinators drive it", Describe(status.Operation))
 	}
 	for _, problem := range s.Problems {
 		l.add(rankOperation, survivalRunbook, Action{Kind: ShowStatus}, "an automatic step has failed, and is retried: %s", problem)
@@ -46,7 +50,9 @@ func (s *Survival) withdrawManualSteps(l *issueList) {
 			issue := &l[rank][i]
 			switch issue.Action.Kind {
 			case RecoverRegion:
-				issue.Effect = s.nextStepOf(issue.Action.Region)
+				if !issue.Critical { // Otherwise its stores are refused while it still has slots.
+					issue.Effect = s.nextStepOf(issue.Action.Region)
+				}
 			case WatchRegion, ListInDoubt:
 				issue.Effect = "While another region is current, the coordinators fail over, recover and fail back automatically."
 			default:
@@ -69,26 +75,32 @@ func (s *Survival) nextStepOf(region string) string {
 	return "Its slots return automatically once it has been healthy for --failback-after, and every region has recovered."
 }
 
-// addLastCurrentRegion puts the one outage first that only a person can end.
-func (status *Status) addLastCurrentRegion(l *issueList) {
-	var failed []string
+// lastCurrentRegions returns the current regions if none of them answers, and no other is ready to be promoted.
+func (status *Status) lastCurrentRegions() (failed []string) {
+	isMidFailover := slices.ContainsFunc(status.Regions, func(r Region) bool { return r.Slots[slot.Taken] > 0 })
 	for _, r := range status.Regions {
 		m := status.Survival.roster.Regions[r.Region]
 		isCurrent := m.State == survival.Current
-		if isRunning := r.Status != nil || r.Rejects; isRunning && (isCurrent || m.Covered) {
-			return
+		lacksServer := slices.ContainsFunc(r.Components, func(c health.Component) bool {
+			return !c.Up && c.Kind != health.Coordinator && c.Kind != health.Kafka
+		})
+		mayBePromoted := m.Covered && !lacksServer && !isMidFailover
+		if isRunning := r.Status != nil || r.Rejects; isRunning && (isCurrent || mayBePromoted) {
+			return nil
 		}
 		if isCurrent {
 			failed = append(failed, r.Region)
 		}
 	}
-	if len(failed) == 0 {
-		return
-	}
+	return failed
+}
+
+// addLastCurrent puts the one outage first that only a person can end.
+func (l *issueList) addLastCurrent(failed []string) {
 	others := l[rankStopped]
 	l[rankStopped] = nil
 	impact := health.Impact{Runbook: survivalRunbook, Critical: true,
-		Effect: "While it is down, every payment gets 503. No other running region has every commit, so none takes over."}
+		Effect: "While it is down, every payment gets 503. No other region can take over safely."}
 	l.addImpact(rankStopped, impact, Action{Kind: CheckRegion, Region: failed[0]}, "no current region answers; bring %s back", strings.Join(failed, " or "))
 	l[rankStopped] = append(l[rankStopped], others...)
 }

@@ -27,8 +27,12 @@ func TestStatusLeadsWithWhatSurvivalNeeds(t *testing.T) {
 		"the last current region":  {survival.Member{}, westFails, "bring west back", Action{Kind: CheckRegion, Region: "west"}},
 		"a covered region follows": {survival.Member{Covered: true}, westFails, "automatically", Action{Kind: ShowStatus}},
 		"a relapse":                {survival.Member{State: survival.Current, Failovers: 3}, func(*Status) {}, "20 minutes", Action{Kind: ShowStatus}},
-		"an automatic failback":    {current, moves(unattendedReason + ": it is current"), "needs no command", Action{Kind: ShowStatus}},
+		"an automatic failback":    {current, moves(unattendedReason + ": it is current"), "the coordinators drive it", Action{Kind: ShowStatus}},
 		"an operator's handover":   {current, moves("maintenance"), "interrupted", Action{Kind: Resume}},
+		"a covered region without its participant": {survival.Member{Covered: true}, func(s *Status) {
+			westFails(s)
+			s.Regions[0].Components = []health.Component{{Kind: health.Participant}}
+		}, "bring west back", Action{Kind: CheckRegion, Region: "west"}},
 		"no majority": {current, func(s *Status) {
 			s.Arbiter[0] = health.Observed(health.Arbiter, "", "", errors.New("no leader"))
 			s.addSurvivalWithoutArbiter()
