@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"testing"
-	"time"
 )
 
 func TestACallerThatLeavesCostsNoConnection(t *testing.T) {
@@ -24,16 +23,9 @@ func (p *pipelineTest) abandonTransaction(begin context.Context) {
 	ctx := context.WithValue(begin, queuedKey{}, nil)
 	_, err = tx.ExecContext(ctx, "INSERT INTO t VALUES (1)")
 	p.must(err)
-	sent := p.writes.Load()
-	go func() {
-		for p.writes.Load() == sent && ctx.Err() == nil {
-			time.Sleep(time.Millisecond)
-		}
-		leave()
-	}()
+	p.afterNextWrite.Store(&leave)
 	_, err = tx.ExecContext(ctx, "SELECT pg_sleep(0.1)")
 	p.must(err)
-	<-ctx.Done()
 	if tx.Commit() == nil {
 		p.Fatal("an abandoned transaction has committed")
 	}
@@ -47,7 +39,8 @@ func (p *pipelineTest) abandonTransaction(begin context.Context) {
 func TestAnAbandonedStatementThatHangsIsCutOff(t *testing.T) {
 	eachQueryMode(t, func(p *pipelineTest) {
 		ctx, leave := context.WithCancel(p.Context())
-		defer time.AfterFunc(100*time.Millisecond, leave).Stop()
+		defer leave()
+		p.afterNextWrite.Store(&leave)
 		if _, err := p.db.ExecContext(ctx, "SELECT pg_sleep(30)"); !errors.Is(err, context.Canceled) {
 			p.Errorf("got %v", err)
 		}

@@ -21,11 +21,14 @@ import (
 
 type countingConn struct {
 	net.Conn
-	writes *atomic.Int64
+	test *pipelineTest
 }
 
 func (c countingConn) Write(p []byte) (int, error) {
-	c.writes.Add(1)
+	c.test.writes.Add(1)
+	if after := c.test.afterNextWrite.Swap(nil); after != nil {
+		defer (*after)()
+	}
 	return c.Conn.Write(p)
 }
 
@@ -34,6 +37,8 @@ type pipelineTest struct {
 	*testing.T
 	db     *sql.DB
 	writes atomic.Int64
+
+	afterNextWrite atomic.Pointer[context.CancelFunc]
 }
 
 func eachQueryMode(t *testing.T, test func(*pipelineTest)) {
@@ -47,7 +52,7 @@ func eachQueryMode(t *testing.T, test func(*pipelineTest)) {
 			config.DefaultQueryExecMode = mode
 			config.DialFunc = func(ctx context.Context, network, address string) (net.Conn, error) {
 				conn, err := (&net.Dialer{}).DialContext(ctx, network, address)
-				return countingConn{conn, &p.writes}, err
+				return countingConn{conn, p}, err
 			}
 			p.db = OpenPostgres(config, PostgresOptions{})
 			defer func() { p.must(p.db.Close()) }()
