@@ -33,7 +33,11 @@ func (h *health) check(ctx context.Context, readOnly func(context.Context) (bool
 	if time.Since(h.checked) < checkInterval {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), checkTimeout) // A caller that leaves says nothing about the server.
+	limit := checkTimeout
+	if deadline, isSet := ctx.Deadline(); isSet {
+		limit = min(limit, time.Until(deadline))
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), limit) // A caller that leaves says nothing about the server.
 	defer cancel()
 	if demoted, err := readOnly(ctx); err != nil || demoted {
 		return driver.ErrBadConn
