@@ -277,7 +277,7 @@ func (s *store) Settle(ctx context.Context, tx *sql.Tx, gid, branchID, op string
 		to = posted
 	}
 	return s.update(ctx, tx, e.Account, func(a *account) error {
-		e.mayRepeat = (e.ByClient || s.checkEveryPosting) && to == posted
+		e.mayRepeat = e.ByClient && to == posted || a.checksAlways(op)
 		deferred := make([]error, 1)
 		defer a.returnSets()
 		if err := a.findLosses(ctx, []entry{e}, deferred); err != nil || deferred[0] != nil {

@@ -37,13 +37,16 @@ func TestOnlyATableWithoutCheckEveryPostingWarns(t *testing.T) {
 	}
 }
 
-func TestCheckEveryPostingRecognizesAnUnmarkedRepeat(t *testing.T) {
+func TestAnUnmarkedRepeatIsRecognized(t *testing.T) {
 	withReplacedRows(t, func(t *testing.T, east, west *site) {
-		east.checkEveryPosting()
-		west.checkEveryPosting()
 		count := 0
-		for name, steps := range unmarkedRuns {
-			for size, limit := range map[string][2]int64{"small": {100, 1000}, "read in the call": {0, 1000}, "read in the background": {0, 0}} {
+		for size, limit := range map[string][2]int64{"small": {100, 1000}, "read in the call": {0, 1000}, "read in the background": {0, 0}} {
+			for _, s := range []*site{east, west} {
+				table := s.table()
+				table.CheckEveryPosting = size != "small"
+				s.startWith(table)
+			}
+			for name, steps := range unmarkedRuns {
 				for _, x := range []exploration{
 					{stored: "nothing"},
 					{stored: "nothing", lostOthers: 1},

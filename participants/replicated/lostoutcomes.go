@@ -79,7 +79,7 @@ func (a *account) mayBeCompacted(ctx context.Context, call *barrier.Call, e entr
 	if err := a.loadCompaction(ctx); err != nil {
 		return false, err
 	}
-	return a.store.checksAlways(call) || a.Closed || call.Rerun || call.BegunMillis < a.compactedUntil, nil
+	return a.checksAlways(call.Op) || a.Closed || call.Rerun || call.BegunMillis < a.compactedUntil, nil
 }
 
 // isProvenOld reports whether a call's transaction is known to have begun before a compaction's cutoff. loadCompaction must precede it.
@@ -89,7 +89,7 @@ func (b *batch) isProvenOld(call *barrier.Call) bool {
 
 // isOnlyRerun reports whether Lockstep-Rerun is the only reason to suspect a call. Every payment may have it for a whole outage.
 func (a *account) isOnlyRerun(call *barrier.Call) bool {
-	if !call.Rerun || a.Closed || a.store.checksAlways(call) {
+	if !call.Rerun || a.Closed || a.checksAlways(call.Op) {
 		return false
 	}
 	if isMarkedAsRepeat(call) {

@@ -9,7 +9,8 @@ import (
 	"github.com/lockstep-tx/lockstep/participants/internal/wholebatch"
 )
 
-// This file finds the calls that may repeat a posting. Only those are checked for lost rows, unless Table.CheckEveryPosting is set.
+// This file finds the calls that may repeat a posting. An account with a long or compacted history checks only those for lost rows,
+// unless Table.CheckEveryPosting is set.
 //
 // Every confirm and apply names the time at which its transaction began. That time is fixed before the decision, and serves only
 // as a label that all senders share. It is never compared with a clock.
@@ -66,7 +67,7 @@ func (b *batch) markRepeats(ctx context.Context, calls []wholebatch.Call, wanted
 		}
 		stored, found := b.entries[e.key()]
 		switch {
-		case b.store.checksAlways(call.Call) && (stored.State == pending || !call.Repair && (!found || stored.damaged)):
+		case a.checksAlways(call.Op) && (stored.State == pending || !call.Repair && (!found || stored.damaged)):
 			wanted[i].mayRepeat = true
 		case !found:
 			wanted[i].mayRepeat = isOvertaken && !call.Apply || mayRepeatWithoutEntry(call.Call)
@@ -83,7 +84,7 @@ func (b *batch) markRepeats(ctx context.Context, calls []wholebatch.Call, wanted
 // A try has no label, but starts following the postings, so that they cover its confirm.
 func (a *account) mayHavePosted(ctx context.Context, e entry) (bool, error) {
 	isOvertaken := e.BegunBy > 0 && e.label() <= a.Revision
-	if isQuickToCheck := a.isSmall() && a.Folds == 0; isQuickToCheck {
+	if a.isQuickToCheck() {
 		return isOvertaken, nil
 	}
 	recent, err := a.followPostings(ctx, isOvertaken)
@@ -93,15 +94,18 @@ func (a *account) mayHavePosted(ctx context.Context, e entry) (bool, error) {
 	return isOvertaken && !recent.excludes(a, e), nil
 }
 
-// checksAlways applies Table.CheckEveryPosting. A try needs no check, because its hold is checked when it is posted.
-func (s *store) checksAlways(call *barrier.Call) bool {
-	return s.checkEveryPosting && call.Op == barrier.OpConfirm
+// isQuickToCheck reports whether one bounded read covers the account's whole history.
+func (a *account) isQuickToCheck() bool { return a.isSmall() && a.Folds == 0 }
+
+// checksAlways reports whether even an unmarked call is checked. A try needs no check, because its hold is checked when it is posted.
+func (a *account) checksAlways(op string) bool {
+	return op == barrier.OpConfirm && (a.store.checkEveryPosting || a.isQuickToCheck())
 }
 
 // warnOfUncheckedReruns runs at the start, because such a rerun looks like any new transaction when it arrives.
 func (s *store) warnOfUncheckedReruns() {
 	if !s.checkEveryPosting {
-		slog.Warn("if Lockstep's rows are deleted by SQL, a gid that the coordinators have forgotten can be posted again. "+
+		slog.Warn("if Lockstep's rows are deleted by SQL, an account with a long or compacted history can post a forgotten gid again. "+
 			"Set Table.CheckEveryPosting or --check-every-posting to prevent that", "table", s.name)
 	}
 }

@@ -69,8 +69,8 @@ type Table[S any] struct {
 	// Otherwise the first such try of each branch logs a warning.
 	RequireReservations bool
 	// CheckEveryPosting compares each posting with its account's history, so that none is repeated after its rows were deleted by SQL.
-	// Otherwise only the calls that are marked as possible repeats are compared, and New logs a warning. It costs further reads;
-	// see "Lost rows" in docs/reference/replicated-sdk.md.
+	// Otherwise an account with a long or compacted history compares only the possible repeats, and New logs a warning.
+	// Such an account's confirms may then wait for a read of that history; see "Lost rows" in docs/reference/replicated-sdk.md.
 	CheckEveryPosting bool
 	// Columns is optional, for a table with columns that are derived from the state. It returns an account's columns as they are
 	// stored, and as they should be for a state. A drift finding then names the column. It runs only for a row that differs.

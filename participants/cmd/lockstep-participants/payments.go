@@ -46,7 +46,7 @@ type paymentsCmd struct {
 	ShutdownDelay  time.Duration `help:"How long to keep serving after SIGTERM while /readyz fails, so that load balancers can stop sending requests." default:"0s"`
 	DrainLimit     time.Duration `help:"How long to wait for calls in progress after SIGTERM." default:"10s"`
 
-	CheckEveryPosting bool `help:"Check every posting for rows that were deleted by SQL, not only possible repeats. This costs further reads; see docs/reference/replicated-sdk.md. Set it in every region."`
+	CheckEveryPosting bool `help:"Check every posting for rows that were deleted by SQL, also at accounts with a long or compacted history. Their confirms may wait for a read of it; see docs/reference/replicated-sdk.md. Set it in every region."`
 
 	Embedded embeddedFlags    `embed:"" group:"Without --coordinator"`
 	Public   publicFlags      `embed:""`
