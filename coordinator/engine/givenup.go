@@ -24,6 +24,8 @@ type ownLosses struct {
 	givenUp, returned [slot.Count]atomic.Uint64
 	// checked needs no cutOwn any more, and cut was cut by this process before the slot's import.
 	checked, cut [slot.Count]atomic.Uint64
+	// turns has an element for each hand-back in progress.
+	turns chan struct{}
 }
 
 // GiveUpRecords makes this process hand back the failed-over slots in that way. It lasts until the process ends, and covers
@@ -56,7 +58,7 @@ func (r *Runner) handBackGivenUp(ctx context.Context, m Move, seal *slot.Seal) {
 		}
 	case r.losing.returned[m.Slot].Load() != lost:
 		r.start(m.Slot, func() {
-			if err := r.returnRecords(ctx, m, seal); err != nil {
+			if err := r.inTurn(ctx, m, seal, r.returnRecords); err != nil {
 				r.reportHandBack(ctx, m, seal, err)
 				return
 			}

@@ -50,6 +50,7 @@ type place struct {
 	deaf  atomic.Bool // it has heard of owners, and not yet of the seals under which slots were taken
 
 	givenUp atomic.Bool // the arbiter records that its lost epochs are given up
+	cutting func()      // if set, runs in Cut
 
 	// fleeting has a seal be there for every other reader only: the loss is settled in between.
 	fleeting atomic.Bool
@@ -215,6 +216,9 @@ func (p *place) Lost(n int) *slot.Seal {
 
 // Cut gives nothing: there is one journal for all here.
 func (p *place) Cut(context.Context, engine.Move, *slot.Seal, []engine.Row, []record.Event) ([]record.Event, error) {
+	if p.cutting != nil {
+		p.cutting()
+	}
 	return nil, nil
 }
 

@@ -63,7 +63,27 @@ const handBackPause = time.Second
 // handBack works off what this region has of a slot that was taken from it. What diverges keeps the slot from being closed:
 // it is looked at again until an operator has settled it.
 func (r *Runner) handBack(ctx context.Context, m Move, seal *slot.Seal) {
-	r.reportHandBack(ctx, m, seal, r.handBackOnce(ctx, m, seal))
+	r.reportHandBack(ctx, m, seal, r.inTurn(ctx, m, seal, r.handBackOnce))
+}
+
+// handBacksAtOnce leaves the journal room for replication, which a recovery also waits for.
+const handBacksAtOnce = 32
+
+// errOwnerChanged means that a hand-back did not start. The next comparison with the ownership starts another if one is needed.
+var errOwnerChanged = errors.New("the slot's ownership has changed")
+
+// inTurn runs a step of a hand-back once fewer than handBacksAtOnce are in progress.
+func (r *Runner) inTurn(ctx context.Context, m Move, seal *slot.Seal, step func(context.Context, Move, *slot.Seal) error) error {
+	select {
+	case r.losing.turns <- struct{}{}:
+		defer func() { <-r.losing.turns }()
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	if owner, _ := r.owner(m.Slot); !owner.Equal(m.Owner) {
+		return errOwnerChanged
+	}
+	return step(ctx, m, seal)
 }
 
 // reportHandBack logs the result of an attempt, and pauses after a failure.
@@ -71,7 +91,7 @@ func (r *Runner) reportHandBack(ctx context.Context, m Move, seal *slot.Seal, er
 	switch {
 	case err == nil:
 		r.cfg.Log.Info("recovery of a failed-over slot is complete", "slot", m.Slot, "epoch", seal.Epoch, "owner", m.Owner.Region)
-	case ctx.Err() == nil:
+	case ctx.Err() == nil && !errors.Is(err, errOwnerChanged):
 		if !errors.Is(err, ErrDiverged) {
 			r.cfg.Log.Warn("recovery of a failed-over slot is incomplete; retrying", "slot", m.Slot, "err", err)
 		}

@@ -165,6 +165,7 @@ func NewRunner(cfg Config, store Store, journal Journal, invoker Invoker, forwar
 		known: NewKnown(), batches: make(chan *Writing, cfg.Committers), rows: newRowQueue(),
 		changed: make(chan struct{}), claims: make(chan []int, slot.Count), lifetime: context.Background(), done: make(chan struct{}),
 	}
+	r.losing.turns = make(chan struct{}, handBacksAtOnce)
 	r.core = NewCore(cfg.Self.ID, cfg.Limits, r.known)
 	r.core.defaults = cfg.Defaults
 	if cfg.Regions != nil {

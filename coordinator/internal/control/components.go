@@ -1,6 +1,7 @@
 package control
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -126,7 +127,7 @@ func (l *issueList) addReturned(r *Region) {
 			impact.Runbook += "#when-to-use---disks-lost"
 		}
 	}
-	l.addImpact(rank, impact, action, "region %s has returned, and %d of its slots are still failed over", r.Region, max(r.Away, r.Lost))
+	l.addImpact(rank, impact, action, "region %s has returned, and %d of its slots are still failed over", r.Region, cmp.Or(r.Away, r.Lost))
 }
 
 func disksLostNote(region string) string {
