@@ -9,8 +9,6 @@ import (
 	"slices"
 	"sync/atomic"
 
-	"github.com/vishvananda/netlink"
-
 	"github.com/lockstep-tx/lockstep/chaos/netproxy"
 )
 
@@ -18,12 +16,12 @@ import (
 func (b *builder) byCaller(name string, targets map[*Region]string, fallback string) string {
 	var front atomic.Pointer[net.TCPAddr]
 	listen := b.through(nil, netproxy.Route{Name: name, To: fallback, Choose: func(client net.Addr) (string, error) {
-		socket, err := netlink.SocketGet(client, cmp.Or(front.Load(), &net.TCPAddr{})) // Reading /proc/net/tcp would delay every connection.
+		inode, err := socketInode(client.(*net.TCPAddr), cmp.Or(front.Load(), &net.TCPAddr{}))
 		if err != nil {
 			return "", fmt.Errorf("find the socket of %s: %w", client, err)
 		}
 		for region, target := range targets {
-			if found, err := hasSocket(region.Coordinators[0].PID(), socket.INode); found || err != nil {
+			if found, err := hasSocket(region.Coordinators[0].PID(), inode); found || err != nil {
 				return target, err
 			}
 		}
