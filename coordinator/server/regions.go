@@ -112,6 +112,9 @@ func (s *Server) openRegions(ctx context.Context) (err error) {
 	if err == nil {
 		s.regions.identity, err = s.regions.arbiter.Identity(ctx)
 	}
+	if err == nil { // Requests may arrive before the registry's watch has answered.
+		err = s.regions.place.Registry().Refresh(ctx)
+	}
 	if errors.Is(err, arbiter.ErrNoDeployment) {
 		return fmt.Errorf("regions-file: %w", err)
 	}

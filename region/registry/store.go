@@ -90,15 +90,23 @@ func (r *Registry) replace(t *Table) {
 	r.changed = make(chan struct{})
 }
 
+// Refresh reads the table now. It must not be called beside Run.
+func (r *Registry) Refresh(ctx context.Context) error {
+	t, err := Load(ctx, r.a)
+	if err == nil {
+		r.replace(t)
+	}
+	return err
+}
+
 // Run follows the arbiter until ctx ends. What was known stays while the arbiter does not answer.
 func (r *Registry) Run(ctx context.Context) {
 	r.a.Watch(ctx, table, func() {
 		for ctx.Err() == nil {
 			lctx, cancel := context.WithTimeout(ctx, 3*time.Second)
-			t, err := Load(lctx, r.a)
+			err := r.Refresh(lctx)
 			cancel()
 			if err == nil {
-				r.replace(t)
 				return
 			}
 			r.log.Warn("could not read the participants; using the last known list", "err", err)
