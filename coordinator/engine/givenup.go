@@ -24,7 +24,7 @@ type ownLosses struct {
 	givenUp, returned [slot.Count]atomic.Uint64
 	// checked needs no cutOwn any more, and cut was cut by this process before the slot's import.
 	checked, cut [slot.Count]atomic.Uint64
-	// turns has an element for each hand-back in progress.
+	// turns has an element for each hand-back that is using the journal. It is nil in a Mover.
 	turns chan struct{}
 }
 
@@ -58,7 +58,7 @@ func (r *Runner) handBackGivenUp(ctx context.Context, m Move, seal *slot.Seal) {
 		}
 	case r.losing.returned[m.Slot].Load() != lost:
 		r.start(m.Slot, func() {
-			if err := r.inTurn(ctx, m, seal, r.returnRecords); err != nil {
+			if err := r.returnRecords(ctx, m, seal); err != nil {
 				r.reportHandBack(ctx, m, seal, err)
 				return
 			}

@@ -63,17 +63,20 @@ const handBackPause = time.Second
 // handBack works off what this region has of a slot that was taken from it. What diverges keeps the slot from being closed:
 // it is looked at again until an operator has settled it.
 func (r *Runner) handBack(ctx context.Context, m Move, seal *slot.Seal) {
-	r.reportHandBack(ctx, m, seal, r.inTurn(ctx, m, seal, r.handBackOnce))
+	r.reportHandBack(ctx, m, seal, r.handBackOnce(ctx, m, seal))
 }
 
 // handBacksAtOnce leaves the journal room for replication, which a recovery also waits for.
 const handBacksAtOnce = 32
 
-// errOwnerChanged means that a hand-back did not start. The next comparison with the ownership starts another if one is needed.
+// errOwnerChanged means that a hand-back has stopped. The next comparison with the ownership starts another if one is needed.
 var errOwnerChanged = errors.New("the slot's ownership has changed")
 
-// inTurn runs a step of a hand-back once fewer than handBacksAtOnce are in progress.
-func (r *Runner) inTurn(ctx context.Context, m Move, seal *slot.Seal, step func(context.Context, Move, *slot.Seal) error) error {
+// inTurn runs a step of a hand-back once fewer than handBacksAtOnce are in progress. The step must not wait for a transaction.
+func (r *Runner) inTurn(ctx context.Context, m Move, step func() error) error {
+	if r.losing.turns == nil {
+		return step()
+	}
 	select {
 	case r.losing.turns <- struct{}{}:
 		defer func() { <-r.losing.turns }()
@@ -83,7 +86,7 @@ func (r *Runner) inTurn(ctx context.Context, m Move, seal *slot.Seal, step func(
 	if owner, _ := r.owner(m.Slot); !owner.Equal(m.Owner) {
 		return errOwnerChanged
 	}
-	return step(ctx, m, seal)
+	return step()
 }
 
 // reportHandBack logs the result of an attempt, and pauses after a failure.
@@ -127,7 +130,7 @@ func (r *Runner) handBackOnce(ctx context.Context, m Move, seal *slot.Seal) erro
 		return nil // an operator has given it up
 	}
 	if r.losing.givenUp[n].Load() != lost {
-		if err := r.regions.Settled(ctx, m); !errors.Is(err, ErrGivenUp) {
+		if err := r.inTurn(ctx, m, func() error { return r.regions.Settled(ctx, m) }); !errors.Is(err, ErrGivenUp) {
 			return err
 		}
 		r.losing.givenUp[n].Store(lost) // The recovery told an earlier process.
@@ -142,7 +145,11 @@ func (r *Runner) returnRecords(ctx context.Context, m Move, seal *slot.Seal) err
 	if err != nil {
 		return err
 	}
-	cut, err := r.regions.Cut(ctx, m, seal, rows, events)
+	var cut []record.Event
+	err = r.inTurn(ctx, m, func() (err error) {
+		cut, err = r.regions.Cut(ctx, m, seal, rows, events)
+		return err
+	})
 	if err != nil {
 		return err
 	}
