@@ -26,6 +26,8 @@ type ApplyConfig struct {
 	// Seals gives all seals of a slot that the arbiter has. It must see what was written before it was called, and is called for
 	// several slots at once. nil: there are none.
 	Seals func(ctx context.Context, n int) ([]slot.Seal, error)
+	// KnownSeals stands in if Seals fails. It reports whether it has all seals that precede an epoch. It may be nil.
+	KnownSeals func(n int, epoch slot.Epoch) ([]slot.Seal, bool)
 	// Alone has each batch written by itself and at once, in the caller's goroutine: for whoever has no two at a time.
 	Alone bool
 	// Now is the clock by which the seals of frozen slots are asked for again. Defaults to time.Now.
@@ -216,7 +218,7 @@ func (a *Applier) learn(ctx context.Context, origin int, events map[int][]*recor
 			continue
 		}
 		g.Go(func() error {
-			seals, err := a.cfg.Seals(ctx, n)
+			seals, err := a.readSeals(ctx, n, slot.Epoch(high))
 			if err == nil {
 				a.learned(n, high, seals)
 				return nil
@@ -229,6 +231,27 @@ func (a *Applier) learn(ctx context.Context, origin int, events map[int][]*recor
 	}
 	_ = g.Wait() // it has only nil errors
 	return unknown, unsure
+}
+
+// readSeals prefers the arbiter, which also knows whether the epoch itself has ended.
+// The known seals are as good as an earlier answer of the arbiter, so it does not wait long if it has those.
+func (a *Applier) readSeals(ctx context.Context, n int, epoch slot.Epoch) ([]slot.Seal, error) {
+	if a.cfg.KnownSeals == nil {
+		return a.cfg.Seals(ctx, n)
+	}
+	known, isKnown := a.cfg.KnownSeals(n, epoch)
+	if !isKnown {
+		return a.cfg.Seals(ctx, n)
+	}
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	if seals, err := a.cfg.Seals(ctx, n); err == nil {
+		return seals, nil
+	}
+	if learned := a.sealsOf(n); len(learned) > len(known) {
+		return learned, nil
+	}
+	return known, nil
 }
 
 // learned keeps the seals of a slot as they were read when an event of epoch high had been seen.

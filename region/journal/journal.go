@@ -50,6 +50,7 @@ type Journal struct {
 	own      atomic.Int64
 	appended atomic.Pointer[func([]engine.Row, []record.Event)]
 	polled   polledTables
+	work     work
 	lookups  atomic.Uint64 // gids that selectByGid was asked for
 	// gets merges concurrent calls of Get.
 	gets batching.Merger[*stored]
@@ -189,6 +190,7 @@ func (j *Journal) appendWith(ctx context.Context, rows []engine.Row, insert func
 		}
 		return insert(ctx, j, batch)
 	})
+	j.work.appends.Note(err)
 	if err != nil {
 		return fmt.Errorf("append %d rows to the journal at %s: %w", len(rows), j.where, err)
 	}
@@ -260,6 +262,12 @@ func (j *Journal) retry(ctx context.Context, work func(attempt int) error) error
 		err := work(attempt)
 		if err != nil && ctx.Err() != nil {
 			return fmt.Errorf("%w (%w)", context.Cause(ctx), err)
+		}
+		if table := tableWithTakenID(err); table != "" && attempt < attemptsMax-1 {
+			if unrepaired := j.advanceSequence(ctx, table); unrepaired != nil {
+				return errors.Join(err, unrepaired)
+			}
+			continue
 		}
 		if err == nil || attempt == attemptsMax-1 || !j.d.transient(err) {
 			return err

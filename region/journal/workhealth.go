@@ -1,0 +1,70 @@
+package journal
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/lockstep-tx/lockstep/region/workhealth"
+)
+
+// This file reports and repairs failing writes.
+
+// work has a tracker for each kind of write that payments need, so that the successes of one do not hide the failures of another.
+type work struct{ appends, applies workhealth.Tracker }
+
+// Fault returns nil unless the server keeps rejecting this region's transactions, or those of the others.
+func (j *Journal) Fault() *workhealth.Fault {
+	return cmp.Or(j.work.appends.Fault(), j.work.applies.Fault())
+}
+
+// tablesWithSequence get their ids from a sequence on PostgreSQL. Logical replication copies their rows, but not that sequence.
+var tablesWithSequence = []string{"lockstep_journal", "lockstep_divergence"}
+
+// tableWithTakenID returns the table for which a failed write has drawn an id that is in use, or "".
+func tableWithTakenID(err error) string {
+	const uniqueViolation = "23505"
+	e, ok := errors.AsType[*pgconn.PgError](err)
+	if ok && e.Code == uniqueViolation && slices.Contains(tablesWithSequence, e.TableName) && e.ConstraintName == e.TableName+"_pkey" {
+		return e.TableName
+	}
+	return ""
+}
+
+// sequenceMargin covers the ids that other writers draw during advanceSequence, so that it does not set the sequence back.
+const sequenceMargin = 100_000
+
+// advanceSequence moves a table's sequence past its highest id, if it is behind.
+func (j *Journal) advanceSequence(ctx context.Context, table string) error {
+	sequence := "pg_get_serial_sequence('" + table + "', 'id')"
+	statement := fmt.Sprintf("SELECT setval(%[1]s, highest + %[2]d) FROM (SELECT max(id) AS highest FROM %[3]s) t WHERE highest > coalesce(pg_sequence_last_value(%[1]s), 0)",
+		sequence, sequenceMargin, table)
+	result, err := j.write.ExecContext(ctx, statement)
+	if err != nil {
+		return fmt.Errorf("advance the id sequence of %s, which needs UPDATE on it: %w", table, err)
+	}
+	advanced, err := result.RowsAffected()
+	if advanced > 0 {
+		slog.Warn("an id sequence of the journal was behind its table, and was advanced", "table", table)
+	}
+	return err
+}
+
+// AdvanceSequences repairs the sequences that are behind their tables. New rows would otherwise get the ids of trimmed ones, and be listed as old.
+// It does nothing without the privilege for that.
+func (j *Journal) AdvanceSequences(ctx context.Context) error {
+	if j.d != postgresDialect {
+		return nil
+	}
+	for _, table := range tablesWithSequence {
+		if err := j.advanceSequence(ctx, table); err != nil && !j.d.noRight(err) {
+			return err
+		}
+	}
+	return nil
+}
