@@ -56,6 +56,24 @@ func (c *Checkpoint) VerifiedTo() int64 {
 	return verified
 }
 
+// FutureMargin is how far a checkpoint may be ahead of a clock, because another machine has written it.
+const FutureMargin = 30 * time.Second
+
+func (c *Checkpoint) isInFuture(now time.Time) bool {
+	return max(c.To, c.At, c.Began) > now.Add(FutureMargin).UnixMilli()
+}
+
+// restarted replaces a checkpoint that a wrong clock has written. Its windows may have been compared before their transactions existed.
+// from is where a first scan would start.
+func (c *Checkpoint) restarted(from int64, now time.Time) Checkpoint {
+	// The same clock may have given that start. The second pass, which also starts again, covers older transactions.
+	to := min(c.To, from, now.Add(-time.Hour).UnixMilli())
+	if verified := c.VerifiedTo(); verified > 0 {
+		to = min(to, verified)
+	}
+	return Checkpoint{To: to, Looks: c.Looks, rev: c.rev}
+}
+
 // SecondPassTime returns how long the last pass over older transactions took, or how long the current one has run if that is longer.
 func (c *Checkpoint) SecondPassTime(now time.Time) time.Duration {
 	millis := c.PassedMillis
@@ -122,6 +140,9 @@ func (w *Watch) load(ctx context.Context) error {
 		}
 		at = Checkpoint{Baseline: newerBaseline(at.Baseline, interrupted.Baseline), rev: at.rev}
 		clear(h.by)
+	}
+	if at.isInFuture(time.Now()) {
+		at = at.restarted(w.From, time.Now())
 	}
 	if w.Memory != nil && at.Baseline != nil {
 		w.Memory.noteSlow(at.Baseline.Slow...)

@@ -1,6 +1,7 @@
 package reconcile
 
 import (
+	"context"
 	"testing"
 	"time"
 )
@@ -71,5 +72,28 @@ func TestTrimmingWaitsForAScanAtMostAnHour(t *testing.T) {
 		if got := (&Checkpoint{To: verified, At: 1}).TrimCutoff(expired); got != want {
 			t.Errorf("verified up to %d: the cutoff is %d, want %d", verified, got, want)
 		}
+	}
+}
+
+func TestACheckpointInTheFutureHidesNoDrift(t *testing.T) {
+	p := newPair(t, 0, 0)
+	w, found := awaitedWatch(t, p)
+	rows := p.paid(3, 3*time.Minute)
+	p.append(rows)
+	p.apply(rows)
+	p.alter(&rows[1])
+	stored, err := LoadNamedCheckpoint(t.Context(), w.Arbiter, w.Name)
+	if err != nil {
+		t.Fatal(err)
+	}
+	stored.To, stored.At = time.Now().Add(3*time.Minute).UnixMilli(), time.Now().Add(8*time.Hour).UnixMilli()
+	if _, err := put(t.Context(), w.Arbiter, w.Name, &stored, nil, 0); err != nil {
+		t.Fatal(err)
+	}
+	w.Window = 2 * time.Hour
+	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+	defer cancel()
+	if err := w.Run(ctx, 1); err != nil || found[string(rows[1].Gid)] != RecordAltered || w.at.At > time.Now().UnixMilli() {
+		t.Errorf("found %v, with the checkpoint %+v: %v", found, w.at, err)
 	}
 }

@@ -81,6 +81,9 @@ func (w *Watch) Run(ctx context.Context, looks int) error {
 	}
 	w.stride, w.whole = w.Window, whole{}
 	for n := 0; looks == 0 || n < looks; {
+		if w.at.isInFuture(time.Now()) { // The clock was set back.
+			w.at = w.at.restarted(w.From, time.Now())
+		}
 		rest, looked := w.next(ctx)
 		if looked {
 			n++
@@ -173,6 +176,9 @@ func (w *Watch) next(ctx context.Context) (rest time.Duration, looked bool) {
 		done = w.save(ctx, rep, next)
 	}
 	rest = w.restAfter(rep, begun)
+	if len(rep.Skipped) == 0 {
+		w.hastenFailedBooks()
+	}
 	if !done {
 		rest = max(rest, idle)
 	}

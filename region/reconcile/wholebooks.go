@@ -168,6 +168,15 @@ func (w *Watch) due(places []place) (at place, due *bookCheck) {
 	return at, due
 }
 
+// hastenFailedBooks follows a complete window. The cause of an incomplete check may have ended, and status reports it until its next run.
+func (w *Watch) hastenFailedBooks() {
+	for at, c := range w.whole {
+		if c.done == nil && len(w.gaps[booksCheck(at)].skipped) > 0 {
+			c.next = c.rests
+		}
+	}
+}
+
 // checked writes down what a check has found. All checks together have half of the share, and the windows have the other half until it is made
 // up for.
 func (w *Watch) checked(ctx context.Context, at place, c *bookCheck) {
