@@ -131,6 +131,7 @@ func New(db *sql.DB, d Dialect, o Options) (*Barrier, error) {
 	b.touched = b.bulkTable("touched", "slot gid branch_id durability")
 	b.blocked = b.bulkTable("blocked", "")
 	b.storeTable = b.bulkTable("store", "name commits written_ms detail")
+	b.store.HasRoster = d == PostgreSQL
 	return b, nil
 }
 

@@ -99,6 +99,9 @@ func (g *storeGuard) check(ctx context.Context, q bulk.Querier) error {
 
 // ServeStore carries out a request of package storecheck, except DoHomes. claim, which may be nil, must have been heard.
 func (b *Barrier) ServeStore(ctx context.Context, in storecheck.Request, claim *storecheck.Claim) (storecheck.Report, error) {
+	if b.store.HasRoster {
+		return b.store.Serve(ctx, rosterTable{storeTable{b}}, in, claim)
+	}
 	return b.store.Serve(ctx, storeTable{b}, in, claim)
 }
 

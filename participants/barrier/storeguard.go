@@ -23,6 +23,8 @@ type storeGuard struct {
 	b *Barrier
 	// isReplicated is set only if Check does not read the database.
 	isReplicated bool
+	// needsLane means that a call was admitted on a registered database.
+	needsLane bool
 }
 
 // guardStore must be called before the transaction begins.
@@ -74,6 +76,7 @@ func (g *storeGuard) admit(call *Call, own *found) error {
 	if problem != nil && problem.Cause == storecheck.Recovering && helpsRecovery(call, own) {
 		return nil
 	}
+	g.needsLane = g.needsLane || problem == nil && g.Found != nil && g.Found.Identity.ID != ""
 	call.recovered = g.Found != nil && g.Found.Identity.Generation > 1
 	call.hasCopies = g.isReplicated || g.Found != nil && g.Found.Identity.Region != ""
 	return storeguard.Untrusted(problem)
@@ -116,7 +119,15 @@ func (g *storeGuard) commitChange(ctx context.Context, tx *sqlconn.Tx) error {
 
 // commit raises a lane if the database is current. That is the last statement, so a lane is locked only during the commit.
 func (g *storeGuard) commit(ctx context.Context, tx *sqlconn.Tx, wrote bool) error {
+	end, err := g.BeginCommit()
+	if err != nil {
+		return err
+	}
+	defer end()
 	if !g.Current() {
+		if g.needsLane {
+			return fmt.Errorf("%w: this process must enter it again; repeat the request", ErrUntrusted)
+		}
 		return g.b.commit(ctx, tx, wrote)
 	}
 	l := g.TakeLane()

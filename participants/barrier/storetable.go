@@ -51,7 +51,7 @@ func (b *Barrier) readStore(ctx context.Context, q bulk.Querier, lanes []string)
 	server := "''"
 	switch b.kind {
 	case PostgreSQL:
-		server = "extract(epoch FROM pg_postmaster_start_time())::text || ':' || current_database() || ':' || tableoid"
+		server = postgresServer
 	case MySQL: // MariaDB has no server_uuid, and skips that comment.
 		server = "concat(@@hostname, ':', @@port, ':', @@server_id /*!50700 , ':', @@server_uuid */, ':" + b.storeTable.Name + "')"
 	}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/region/protocol"
+	"github.com/lockstep-tx/lockstep/region/workhealth"
 )
 
 // This file tells coordinators whether the participant can write, and what its own clients experience.
@@ -182,7 +183,22 @@ func (p *Participant) serveHealth(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, err.Error(), http.StatusServiceUnavailable)
 		return
 	}
-	writeJSON(w, http.StatusOK, map[string]any{"clients": p.clients.report(r.Context())})
+	writeJSON(w, http.StatusOK, map[string]any{"clients": p.clients.report(r.Context()), "database": p.work.Fault()})
+}
+
+// callHealth judges the database by the results of branch calls.
+type callHealth struct{ workhealth.Tracker }
+
+func (h *callHealth) follow(jobs []*job) {
+	for _, j := range jobs {
+		done := j.done
+		j.done = func(err error) {
+			if err == nil || Status(err) >= http.StatusInternalServerError { // A refusal may wrap a violated constraint.
+				h.Note(err)
+			}
+			done(err)
+		}
+	}
 }
 
 // accountProber is a Movable that can test its tables.

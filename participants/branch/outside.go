@@ -35,6 +35,7 @@ func (p *Participant) branchAt(address string) (operation, bool) {
 func (p *Participant) addresses() map[string]operation { return p.branches }
 func (p *Participant) hand(jobs []*job) {
 	hearJobs(p.barrier, p.database, jobs)
+	p.work.follow(jobs)
 	start := func(jobs []*job) { p.exec.start(p.exec.withoutPremature(jobs)) }
 	start(p.withPlans(jobs, start))
 }

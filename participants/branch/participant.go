@@ -109,6 +109,7 @@ type Participant struct {
 	reservations *barrier.Reservations
 	invariants   InvariantsFunc
 	clients      *clientCounts
+	work         callHealth
 
 	planner    Planner
 	replays    bool

@@ -53,6 +53,8 @@ type Report struct {
 	NewServer bool   `json:"new_server,omitempty"`
 	// Found answers DoFindToken.
 	Found bool `json:"found,omitempty"`
+	// Roster answers DoCheck, if the database has one.
+	Roster *Roster `json:"roster,omitempty"`
 }
 
 // Offer is the answer to GET /lockstep/probe of a participant that serves Path, but lacks the routes for failovers and drift scans.

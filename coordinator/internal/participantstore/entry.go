@@ -18,7 +18,7 @@ import (
 //     no answer to a request that it sent without the token.
 //
 // An answer that counts is therefore in the position that the process must have, or is from a database that has the token.
-// Step 3 may miss a coordinator only if the server is not new, or if that coordinator has lost its slots (admission.go).
+// Step 3 may miss a coordinator only if the server is not new or has only restarted (roster.go), or if that coordinator has lost its slots (admission.go).
 // An operator can be wrong about either, so partial.go keeps a record of each entry that has missed a region.
 
 // meetingKey marks the context of enter's own requests. Their answers still have the challenge.
@@ -33,16 +33,16 @@ func (w *Witness) meet(ctx context.Context, id, endpoint, challenge string) (met
 		if w.hasMet(id, challenge) {
 			return true, nil
 		}
-		entered, _, err := w.enter(context.WithoutCancel(ctx), id, endpoint)
+		entered, err := w.enter(context.WithoutCancel(ctx), id, endpoint, challenge)
 		if err != nil {
 			return false, fmt.Errorf("check the participant's database: %w", err)
 		}
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		if d := w.known[id]; d != nil && entered {
+		if d := w.known[id]; d != nil && entered.isDone {
 			d.met[challenge] = time.Now()
 		}
-		return entered, nil
+		return entered.isDone, nil
 	})
 	select {
 	case done := <-result:
@@ -59,47 +59,79 @@ func (w *Witness) hasMet(id, challenge string) bool {
 	return d != nil && !d.met[challenge].IsZero()
 }
 
-// enter reports false if the database is refused. Its token is then not required, so that it cannot displace the right one.
-// complete means that every region has learned of the token.
-func (w *Witness) enter(ctx context.Context, id, endpoint string) (entered, complete bool, _ error) {
+// entry is the result of enter.
+type entry struct {
+	// isDone is false if the database is refused. Its token is then not required, so that it cannot displace the right one.
+	isDone bool
+	// isComplete means that every region has learned of the token, and isHeardByAll that the holder of every slot has.
+	isComplete, isHeardByAll bool
+}
+
+// enter takes the challenge of the process that enters, or "" to repeat an entry.
+func (w *Witness) enter(ctx context.Context, id, endpoint, challenge string) (entry, error) {
 	ctx, cancel := context.WithTimeout(context.WithValue(ctx, meetingKey{}, true), 6*consultTimeout+checkTimeout)
 	defer cancel()
 	consulted, err := w.consult(ctx)
 	if err != nil {
-		return false, false, err
+		return entry{}, err
 	}
 	report, err := w.Ask(ctx, endpoint, storecheck.Request{Do: storecheck.DoCheck})
 	if err != nil || refused(id, report) {
-		return false, false, err
+		return entry{}, err
 	}
-	if w.mayBeCopy(report) { // While it must wait anyway, it gets no token. The previous server can then keep serving.
+	var vouched string
+	if !consulted.complete {
+		vouched = w.vouchedServer(ctx, endpoint, report)
+	}
+	mustWait := func(r storecheck.Report) bool { return w.mayBeCopy(r) && (vouched == "" || r.Server != vouched) }
+	if mustWait(report) { // While it must wait anyway, it gets no token. The previous server can then keep serving.
 		if err := w.requireListening(ctx, consulted, id); err != nil {
-			return false, false, err
+			return entry{}, err
+		}
+	}
+	enrols, hasRoster := report.Identity.Region != "" && challenge != "", report.Roster != nil
+	if enrols {
+		if _, err := w.Ask(ctx, endpoint, storecheck.Request{Do: storecheck.DoLeaveToken, Token: storecheck.ProcessPrefix + challenge}); err != nil {
+			return entry{}, err
 		}
 	}
 	name := rand.Text()[:16]
 	if report, err = w.leaveToken(ctx, endpoint, name); err != nil || refused(id, report) {
-		return false, false, err
+		return entry{}, err
 	}
 	token := storecheck.Position{ID: id, Generation: report.Identity.Generation, Lanes: map[string]int64{name: 1}}
 	w.Entered(token)
 	if err := w.Save(ctx); err != nil { // A coordinator that restarts must still require the token.
-		return false, false, err
+		return entry{}, err
 	}
 	missing, complete, err := w.announce(ctx, consulted, w.Position(id))
-	if err == nil && w.mayBeCopy(report) {
+	switch home := report.Identity.Region; {
+	case err != nil:
+	case mustWait(report):
 		err = w.requireTokenKnown(ctx, token, missing)
+	case enrols && hasRoster && home != w.Region && len(missing[home]) > 0: // That region relies on the roster, so it must notice a rollback of it.
+		err = w.storeToken(ctx, token)
 	}
-	complete = complete && (!report.NewServer || len(missing.all()) == 0)
+	if err != nil {
+		return entry{}, err
+	}
+	return w.finishEntry(ctx, endpoint, report, complete, missing)
+}
+
+func (w *Witness) finishEntry(ctx context.Context, endpoint string, report storecheck.Report, allAnswered bool, missing unheard) (entry, error) {
+	result := entry{isDone: true, isHeardByAll: allAnswered && len(missing.all()) == 0}
+	result.isComplete = result.isHeardByAll || allAnswered && !report.NewServer
 	// A recovery gives a new generation to one server, so no other copy can serve beside that.
-	if isOnlyCopy := report.Identity.Mark == storecheck.Recovering && !report.NewServer; err == nil && !complete && !isOnlyCopy {
-		w.notePartialEntry(id)
-		err = w.Save(ctx)
+	if isOnlyCopy := report.Identity.Mark == storecheck.Recovering && !report.NewServer; !result.isComplete && !isOnlyCopy {
+		w.notePartialEntry(report.Identity.ID)
+		if err := w.Save(ctx); err != nil {
+			return entry{}, err
+		}
 	}
-	if err == nil {
-		_, err = w.admit(ctx, endpoint, report)
+	if _, err := w.admit(ctx, endpoint, report); err != nil {
+		return entry{}, err
 	}
-	return err == nil, err == nil && complete, err
+	return result, nil
 }
 
 // leaveToken returns the report of a server that has the token. One address may lead to several.

@@ -171,6 +171,11 @@ func (w *Witness) checkOnce(ctx context.Context, site Site, database *registry.P
 	if err != nil || report.Problem != nil && report.Problem.Cause == storecheck.Unconfirmed { // Status reports a participant that does not answer.
 		return 0
 	}
+	if report.Roster != nil && report.Problem == nil {
+		if err := w.pruneRoster(ctx, report.Identity.ID, database.Endpoints[w.Region], report.Roster); err != nil {
+			w.Log.Warn("a participant's ended processes were not forgotten; retrying", "participant", site.Database, "err", err)
+		}
+	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.problems == nil {

@@ -121,7 +121,7 @@ func (w *Witness) completeEntry(ctx context.Context, id, endpoint string) error 
 	if passes, err := w.passes(ctx, id, endpoint); !passes {
 		return err
 	}
-	if _, complete, err := w.enter(ctx, id, endpoint); !complete {
+	if result, err := w.enter(ctx, id, endpoint, ""); !result.isComplete {
 		return err
 	}
 	if passes, err := w.passes(ctx, id, endpoint); !passes { // The announcement's answers may name later commits.

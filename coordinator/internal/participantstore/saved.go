@@ -163,6 +163,8 @@ func (s witnessedStore) Claim(ctx context.Context, holder string, slots []int, e
 	if len(claims) == 0 {
 		return nil, err
 	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), checkTimeout) // A slow claim has used up its own deadline.
+	defer cancel()
 	if _, _, unread := s.w.learnFrom(ctx, s.w.Etcd); unread != nil {
 		return nil, unread
 	}

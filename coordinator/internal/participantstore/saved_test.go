@@ -8,6 +8,8 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/lockstep-tx/lockstep/coordinator/engine"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/witness"
 	"github.com/lockstep-tx/lockstep/coordinator/store/etcdstore"
 	"github.com/lockstep-tx/lockstep/region/arbiter"
 	"github.com/lockstep-tx/lockstep/region/storecheck"
@@ -44,5 +46,24 @@ func TestACoordinatorStartsOnAFullEtcdAndLosesNoPosition(t *testing.T) {
 		if got := open(etcd).Position("id"); !got.Equal(acknowledged) {
 			t.Errorf("on %T the position is %v, want %v", etcd, got, acknowledged)
 		}
+	}
+}
+
+// slowStore claims one slot before its deadline passes.
+type slowStore struct{ engine.Store }
+
+func (slowStore) Claim(ctx context.Context, _ string, slots []int, _ func(int) uint64) ([]engine.Claim, error) {
+	return []engine.Claim{{Slot: slots[0]}}, ctx.Err()
+}
+
+func TestASlowClaimKeepsItsSlots(t *testing.T) {
+	member, err := etcdstore.StartEmbedded(t.Context(), t.TempDir())
+	must(t, err)
+	t.Cleanup(func() { must(t, member.Close()) })
+	store := (&witness.Guard{Etcd: member.Client()}).Watch((&Witness{Dependencies: Dependencies{Etcd: member.Client()}}).Beside(slowStore{}))
+	expired, cancel := context.WithTimeout(t.Context(), 0)
+	defer cancel()
+	if claims, err := store.Claim(expired, "me", []int{1, 2}, nil); len(claims) != 1 || err == nil {
+		t.Errorf("got %v, %v; want one claim and the timeout", claims, err)
 	}
 }

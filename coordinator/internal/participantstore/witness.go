@@ -83,6 +83,8 @@ type database struct {
 	waiting *storecheck.Problem
 	// met has the challenges for which the witnesses were consulted, and when. They only need repeating until their process has heard them.
 	met map[string]time.Time
+
+	sightings sightings
 }
 
 // Bindings returns the bindings that the arbiter last reported. The map is read-only.

@@ -120,7 +120,7 @@ func (c *Check) Problem(claim *storecheck.Claim, olderCoordinator bool) *storech
 	if id == "" || problem != nil && problem.Cause != storecheck.Recovering {
 		return problem
 	}
-	state := c.m.reached(connection{id, c.Found.Server}, c.Found.admitted(), claim == nil && olderCoordinator)
+	state := c.m.reached(connection{id, c.Found.Server}, c.Found, claim == nil && olderCoordinator)
 	if !state.confirmed && (claim != nil || !state.waived) {
 		return errUnconfirmed
 	}
@@ -133,7 +133,7 @@ func (c *Check) Current() bool {
 		return false
 	}
 	problem := judge(c.Found.Identity, c.Found.Lanes, c.Required())
-	state := c.m.reached(connection{c.Found.Identity.ID, c.Found.Server}, c.Found.admitted(), false)
+	state := c.m.reached(connection{c.Found.Identity.ID, c.Found.Server}, c.Found, false)
 	return (problem == nil || problem.Cause == storecheck.Recovering) && (state.confirmed || state.waived)
 }
 

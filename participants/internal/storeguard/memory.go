@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/lockstep-tx/lockstep/region/storecheck"
 )
@@ -23,6 +24,11 @@ type Memory struct {
 	last commit
 	// connections has each pair of database and server that the process has reached.
 	connections map[connection]*confirmation
+	// names has every challenge that it has made.
+	names []string
+
+	// HasRoster must be set before the first use if the Table is a RosterTable.
+	HasRoster bool
 }
 
 // Lane is a counter in the database that only this process raises.
@@ -50,6 +56,14 @@ type confirmation struct {
 	confirmed bool
 	// waived means that a coordinator of an older release has called. It consults no witness, so requests without a claim need not wait.
 	waived bool
+
+	// order is the number of connections that the process had reached before.
+	order int
+	// recordedAt is when the process last wrote this challenge's row.
+	recordedAt time.Time
+	// wasLeft means that the process has turned to a restarted server, and never uses this one again. committing counts its commits in flight on this one.
+	wasLeft    bool
+	committing int
 }
 
 // Hear adds what a coordinator knows.
@@ -76,7 +90,7 @@ func (m *Memory) Answer(id string) storecheck.Claim {
 	defer m.mu.Unlock()
 	claim := storecheck.Claim{Position: m.required[id]}
 	for at, c := range m.connections {
-		if at.id == id && !c.confirmed {
+		if at.id == id && !c.confirmed && !c.wasLeft {
 			claim.Challenges = append(claim.Challenges, c.challenge)
 		}
 	}
@@ -88,12 +102,20 @@ type requirement struct {
 	expected string
 	required map[string]storecheck.Position
 	last     commit
+	// processRows say whether this process has been retired.
+	processRows []string
 }
 
 func (m *Memory) requirement() (_ requirement, loaded bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return requirement{m.expected, m.required, m.last}, m.loaded
+	want := requirement{expected: m.expected, required: m.required, last: m.last}
+	for _, c := range m.connections {
+		if m.HasRoster && !c.wasLeft {
+			want.processRows = append(want.processRows, storecheck.ProcessPrefix+c.challenge)
+		}
+	}
+	return want, m.loaded
 }
 
 // Registered reports whether a coordinator has registered the database, as far as this process has seen.
@@ -109,6 +131,7 @@ func (r requirement) lanes() (names []string) {
 	for _, position := range r.required {
 		names = slices.AppendSeq(names, maps.Keys(position.Lanes))
 	}
+	names = append(names, r.processRows...)
 	slices.Sort(names)
 	return names
 }
@@ -139,7 +162,7 @@ func (m *Memory) expect(id string) {
 }
 
 // reached returns the state of a connection. With waive, it notes the call of an older coordinator.
-func (m *Memory) reached(at connection, admitted, waive bool) confirmation {
+func (m *Memory) reached(at connection, found *State, waive bool) confirmation {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	c := m.connections[at]
@@ -147,15 +170,24 @@ func (m *Memory) reached(at connection, admitted, waive bool) confirmation {
 		if m.connections == nil {
 			m.connections = map[connection]*confirmation{}
 		}
-		c = &confirmation{challenge: randomName()}
+		c = &confirmation{order: len(m.connections)}
+		m.challengeAgain(c)
 		m.connections[at] = c
 	}
-	if c.confirmed && !admitted { // The coordinator has checked another server, or has admitted one since.
-		c.confirmed = false
-		c.challenge = randomName()
+	isRetired := Standing(found.Lanes[storecheck.ProcessPrefix+c.challenge]) >= Retired
+	if isRetired || c.confirmed && !found.admitted() { // The latter means that a coordinator has admitted another server.
+		m.challengeAgain(c)
 	}
 	c.waived = c.waived || waive
 	return *c
+}
+
+// challengeAgain needs m.mu.
+func (m *Memory) challengeAgain(c *confirmation) {
+	c.confirmed = false
+	c.recordedAt = time.Time{}
+	c.challenge = randomName()
+	m.names = append(m.names, c.challenge)
 }
 
 // takeLane returns a lane that no other transaction uses.

@@ -51,7 +51,7 @@ func (m *Memory) Serve(ctx context.Context, table Table, in storecheck.Request, 
 		return report, err
 	}
 	switch in.Do {
-	case storecheck.DoCheck:
+	case storecheck.DoCheck, storecheck.DoVouch:
 		err = r.markIfBehind(ctx)
 	case storecheck.DoBind:
 		err = r.bind(ctx, in.Identity)
@@ -63,6 +63,8 @@ func (m *Memory) Serve(ctx context.Context, table Table, in storecheck.Request, 
 		report.Found = r.Found.Lanes[in.Token] > 0
 	case storecheck.DoAdmit:
 		err = r.admit(ctx, in.Server)
+	case storecheck.DoRetire, storecheck.DoForget:
+		err = r.changeRoster(ctx, in)
 	case storecheck.DoBegin:
 		err = r.beginRecovery(ctx, in.Identity)
 	case storecheck.DoFinish:
@@ -82,7 +84,10 @@ func (m *Memory) Serve(ctx context.Context, table Table, in storecheck.Request, 
 	}
 	report.Identity, report.Problem = r.Found.Identity, r.Problem(claim, false)
 	report.Server, report.NewServer = r.Found.serverHash(), r.Found.Identity.Server != r.Found.serverHash() || r.Found.Server == ""
-	return report, nil
+	if in.Do == storecheck.DoCheck || in.Do == storecheck.DoVouch {
+		report.Roster, err = r.roster(ctx, report.Problem, in.Do == storecheck.DoVouch)
+	}
+	return report, err
 }
 
 // read reads the table, also if the database is not registered. token may be "".
