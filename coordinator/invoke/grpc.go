@@ -64,6 +64,9 @@ func (v *Invoker) invokeGRPC(ctx context.Context, address, method string, in []b
 	if err != nil {
 		return nil, nil, unreachableError{err}
 	}
+	if err := v.passGate(ctx, address, nil); err != nil {
+		return nil, nil, err
+	}
 	var server peer.Peer
 	err = v.grpc.use(ctx, target, func(conn *grpc.ClientConn) error {
 		return conn.Invoke(ctx, cmp.Or(method, own), &in, &out, append(options, grpc.Header(&header), grpc.Peer(&server))...)

@@ -31,6 +31,9 @@ import (
 
 // Config of an Invoker. Zero fields take the default given.
 type Config struct {
+	// Gate may refuse a request by its URL or gRPC address, before it is sent. It may be nil.
+	// via reaches the same server within Allow, and is nil for gRPC.
+	Gate func(ctx context.Context, address string, via http.RoundTripper) error
 	// InFlightMax bounds the calls under way to one destination. Defaults to 256.
 	InFlightMax int
 	// QueueMax bounds the calls that wait for one destination; more are deferred. Defaults to 100,000.

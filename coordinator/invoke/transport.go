@@ -123,7 +123,9 @@ func (v *Invoker) send(ctx context.Context, method string, u *url.URL, header ht
 		return a, err
 	}
 	err = v.http.use(ctx, route{u.Host, proxy != nil}, func(t *http.Transport) error {
-		a, err = v.exchange(t, request)
+		if err = v.passGate(ctx, u.String(), t); err == nil {
+			a, err = v.exchange(t, request)
+		}
 		return err
 	})
 	return a, err

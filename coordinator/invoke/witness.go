@@ -2,6 +2,7 @@ package invoke
 
 import (
 	"context"
+	"net/http"
 
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 )
@@ -22,4 +23,14 @@ func noClaim(*engine.Call) string { return "" }
 func (noWitness) Send(_ context.Context, send func(func(*engine.Call) string) ([]string, error)) error {
 	_, err := send(noClaim)
 	return err
+}
+
+func (v *Invoker) passGate(ctx context.Context, address string, via http.RoundTripper) error {
+	if v.cfg.Gate == nil {
+		return nil
+	}
+	if err := v.cfg.Gate(ctx, address, via); err != nil {
+		return unreachableError{err}
+	}
+	return nil
 }

@@ -31,3 +31,12 @@ func (a *Arbiter) Identity(ctx context.Context) (Identity, error) {
 	}
 	return Identity{ID: string(got.Kvs[0].Value)}, nil
 }
+
+// ClusterID identifies the arbiter's etcd cluster. A change of members keeps it, and a restore to other members does not.
+func (a *Arbiter) ClusterID(ctx context.Context) (uint64, error) {
+	got, err := a.cli.Get(ctx, idKey)
+	if err != nil {
+		return 0, fmt.Errorf("read the arbiter's cluster ID: %w", err)
+	}
+	return got.Header.ClusterId, nil
+}

@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"context"
 	"fmt"
 	"path/filepath"
 	"strings"
@@ -20,10 +21,12 @@ type Member struct {
 	// Cluster lists every member's peer address as NAME=HOST:PORT.
 	Cluster []string
 	TLS     bool
+	// CopyName makes it the arbiter of a separate deployment.
+	CopyName string
 }
 
 // RestoreArbiter writes one member's data directory. With dryRun it only checks the member and its directory.
-func (l *Local) RestoreArbiter(m Member, dryRun bool) error {
+func (l *Local) RestoreArbiter(ctx context.Context, m Member, dryRun bool) error {
 	scheme := "http://"
 	if m.TLS {
 		scheme = "https://"
@@ -47,13 +50,16 @@ func (l *Local) RestoreArbiter(m Member, dryRun bool) error {
 	if dryRun {
 		return nil
 	}
+	if err := l.confineSnapshot(ctx, m.CopyName); err != nil {
+		return fmt.Errorf("mark the snapshot as restored: %w; nothing was changed", err)
+	}
 	if err := format.ArbiterDir.PrepareDir(m.DataDir); err != nil {
 		return err
 	}
-	// The token gives each backup its own cluster ID. A surviving member, or one from another backup, cannot join.
+	// The token gives each backup its own cluster ID. A surviving member, or one from another backup or with other marks, cannot join.
 	return snapshot.NewV3(zap.NewNop()).Restore(snapshot.RestoreConfig{
 		SnapshotPath: l.path(snapshotName), Name: m.Name, OutputDataDir: filepath.Join(m.DataDir, "arbiter"), PeerURLs: own,
-		InitialCluster: strings.Join(cluster, ","), InitialClusterToken: fmt.Sprint("lockstep-arbiter-", l.Started.UnixNano()),
-		RevisionBump: revisionBump, MarkCompacted: true,
+		InitialCluster: strings.Join(cluster, ","), InitialClusterToken: fmt.Sprint("lockstep-arbiter-", l.Started.UnixNano(), "-confined-", m.CopyName),
+		RevisionBump: revisionBump, MarkCompacted: true, SkipHashCheck: true, // Fetch has checked it.
 	})
 }

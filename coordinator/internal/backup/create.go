@@ -22,6 +22,7 @@ type Source struct {
 	RegionIndex int
 	Etcd        Snapshot
 	EtcdPrefix  string
+	Origin      Origin
 	JournalURL  string
 	// Participants maps names to database URLs. BarrierSchemas has the schemas that are not the default.
 	Participants, BarrierSchemas map[string]string
@@ -73,6 +74,7 @@ func CreateRegion(ctx context.Context, store Store, source Source) (*Manifest, e
 	}
 	return create(ctx, store, func(l *Local) (err error) {
 		l.Kind, l.Region, l.RegionIndex, l.EtcdPrefix = OfRegion, source.Region, source.RegionIndex, source.EtcdPrefix
+		l.Origin = source.Origin
 		if l.Positions, err = readPositions(ctx, journalDB); err != nil {
 			return fmt.Errorf("read the journal: %w", err)
 		}
@@ -101,6 +103,9 @@ func (l *Local) identify(ctx context.Context, journalURL string) error {
 	return l.withSnapshot(ctx, func(kv clientv3.KV) (err error) {
 		if l.Deployment, err = identity.Match(ctx, kv, l.Region, id); err == nil && l.Deployment != "" && l.RegionIndex == 0 {
 			return errors.New("the region is one of several; give its --regions-file")
+		}
+		if err == nil && l.Deployment == "" {
+			l.Origin, err = originOfMembers(ctx, kv, l.Region)
 		}
 		return err
 	})

@@ -60,6 +60,7 @@ type Manifest struct {
 	Files    []File    `json:"files"`
 	// Positions holds the last event that the journal is known to have, by origin index and slot.
 	Positions map[int]map[int]uint64 `json:"positions,omitempty"`
+	Origin    Origin                 `json:"origin,omitzero"`
 }
 
 // File is one file of a backup.

@@ -11,6 +11,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/lockstep-tx/lockstep/coordinator/internal/confinement"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/journalguard"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/witness"
 	"github.com/lockstep-tx/lockstep/coordinator/record"
@@ -43,6 +44,9 @@ type Target struct {
 	RegionIndex int
 	// SessionPooler permits URLs of a PostgreSQL pooler.
 	SessionPooler bool
+	// Mark and CopyName apply to Standalone. A name makes it a separate deployment.
+	Mark     confinement.Mark
+	CopyName string
 }
 
 // Restored is the result of RestoreRegion.
@@ -132,6 +136,9 @@ func (l *Local) RestoreRegion(ctx context.Context, target Target, mode Mode) (re
 			if result.InDoubt, err = AcceptOlder(ctx, snapshot); err != nil {
 				return err
 			}
+			if err := l.markEtcd(ctx, snapshot, target); err != nil {
+				return err
+			}
 		}
 		written = true
 		return restoreKeys(ctx, snapshot, target, mode)
@@ -211,6 +218,8 @@ func restoreKeys(ctx context.Context, snapshot clientv3.KV, target Target, mode 
 func (l *Local) restoreDatabase(ctx context.Context, next load, target Target, mode Mode) error {
 	err := next.into.load(ctx, next.File, l.path(next.Name))
 	switch {
+	case err == nil && mode == Standalone && next.Name != journalName:
+		err = l.markParticipant(ctx, next.into, target)
 	case err != nil || mode != Seed:
 	case next.Name == journalName:
 		err = seedJournal(ctx, target.JournalURL, l.RegionIndex, target.RegionIndex)

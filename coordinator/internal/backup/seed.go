@@ -2,13 +2,10 @@ package backup
 
 import (
 	"context"
-	"database/sql"
-	"encoding/json"
 	"errors"
 	"fmt"
 
 	"github.com/lockstep-tx/lockstep/region/journal"
-	"github.com/lockstep-tx/lockstep/region/storecheck"
 )
 
 // This file turns restored databases into the starting point for another region.
@@ -55,36 +52,5 @@ func (l *Local) recordIntactTime(ctx context.Context, db *database) error {
 		return err
 	}
 	identity.IntactMillis = min(l.Started.UnixMilli(), lastWritten)
-	detail, err := json.Marshal(identity)
-	if err != nil {
-		return err
-	}
-	parameter := "?"
-	if db.engine == postgres {
-		parameter = "$1"
-	}
-	return db.exec(ctx, "UPDATE "+db.barrierTable("lockstep_store")+" SET detail = "+parameter+" WHERE name = 'identity'", string(detail))
-}
-
-// readIdentity returns the zero Identity if the database has none, as with an older SDK.
-func (d *database) readIdentity(ctx context.Context) (identity storecheck.Identity, _ error) {
-	table := d.barrierTable("lockstep_store")
-	countTables := map[string]string{
-		sqlite:   "SELECT count(*) FROM sqlite_master WHERE name = '" + table + "'",
-		postgres: "SELECT count(to_regclass('" + table + "'))",
-		mysql:    "SELECT count(*) FROM information_schema.tables WHERE table_schema = '" + d.barrier + "' AND table_name = 'lockstep_store'",
-	}[d.engine]
-	var tables int
-	if err := d.queryRow(ctx, countTables, &tables); err != nil || tables == 0 {
-		return identity, err
-	}
-	var detail []byte
-	switch err := d.queryRow(ctx, "SELECT detail FROM "+table+" WHERE name = 'identity'", &detail); {
-	case errors.Is(err, sql.ErrNoRows):
-		return identity, nil
-	case err != nil:
-		return identity, err
-	}
-	err := json.Unmarshal(detail, &identity)
-	return identity, err
+	return db.writeIdentity(ctx, identity)
 }

@@ -200,3 +200,17 @@ func Deployment(ctx context.Context, etcd clientv3.KV) (string, error) {
 	err = json.Unmarshal(got.Kvs[0].Value, &found)
 	return found.Deployment, err
 }
+
+// SetDeployment gives the etcd of a restored copy to that copy's deployment. No coordinator may be running on it.
+func SetDeployment(ctx context.Context, etcd clientv3.KV, deployment string) error {
+	found, err := Stores{Etcd: etcd}.readEtcd(ctx)
+	if err != nil {
+		return fmt.Errorf("read the identity in etcd: %w", err)
+	}
+	found.etcd.Deployment = deployment
+	value, err := json.Marshal(found.etcd)
+	if err == nil {
+		_, err = etcd.Put(ctx, key, string(value))
+	}
+	return err
+}

@@ -3,6 +3,7 @@ package text
 
 import (
 	"fmt"
+	"regexp"
 	"strconv"
 	"strings"
 	"unicode"
@@ -85,4 +86,14 @@ func Host(address string) string {
 	}
 	host, _, _ := strings.Cut(address, "/")
 	return host[strings.LastIndex(host, "@")+1:]
+}
+
+// jsonError matches an error document with its message, also if its end was cut off.
+var jsonError = regexp.MustCompile(`\{(?:"\w+":(?:"[^"]*",|\w+,|\{))*"(?:message|detail)":"((?:[^"\\]|\\.)*)(?:"[^{}]*\}+)?`)
+
+// WithoutJSON replaces each error document in a text with its message.
+func WithoutJSON(s string) string {
+	return jsonError.ReplaceAllStringFunc(s, func(document string) string {
+		return strings.NewReplacer(`\"`, `"`, `\n`, " ", `\t`, " ", `\u003e`, ">").Replace(jsonError.FindStringSubmatch(document)[1])
+	})
 }

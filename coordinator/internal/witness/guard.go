@@ -226,6 +226,8 @@ func (w watchedStore) Claim(ctx context.Context, holder string, slots []int, epo
 		return nil, err
 	}
 	w.guard.committed.Store(true)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), roundTimeout) // A slow claim has used up its own deadline.
+	defer cancel()
 	if stale := w.guard.checkEtcd(ctx); stale != nil {
 		return nil, fmt.Errorf("check the etcd of the claimed slots: %w", stale)
 	}

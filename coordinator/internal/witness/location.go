@@ -7,6 +7,8 @@ import (
 	"syscall"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/lockstep-tx/lockstep/region/arbiter"
 )
 
 // This file notices a copy of an etcd whose original may still serve.
@@ -49,4 +51,37 @@ func (g *Guard) NoteStopped(ctx context.Context) error {
 	l.Stopped = true
 	_, err = writeLocal(ctx, g.Etcd, l, rev)
 	return err
+}
+
+// movedTable has the operators' confirmations, under the keys of refusalTable.
+const movedTable = "stores-moved"
+
+// IsMoved reports whether the stores are current, and are refused only because their original may still serve.
+func (r *Refusal) IsMoved() bool { return r.Cause == movedCause }
+
+// ConfirmMoved tells a refused coordinator that the original of its etcd has stopped. All other checks of its stores still apply.
+// The order names one run of one process, so it admits no further copy.
+func ConfirmMoved(ctx context.Context, a *arbiter.Arbiter, r Refused) error {
+	_, err := a.Put(ctx, movedTable, arbiter.Row{Key: r.Member, Value: []byte(r.Region)})
+	return err
+}
+
+func (g *Guard) acceptMoveOnOrder(ctx context.Context, member string) error {
+	ctx, cancel := context.WithTimeout(ctx, roundTimeout)
+	defer cancel()
+	order, err := g.Arbiter.Get(ctx, movedTable, member)
+	if err != nil || order.Rev == 0 {
+		return err
+	}
+	if err := g.NoteStopped(ctx); err != nil {
+		return err
+	}
+	g.Log.Warn("an operator has confirmed that the original of this etcd has stopped")
+	return g.Arbiter.Delete(ctx, movedTable, member, order.Rev)
+}
+
+// HasServedAt reports whether an etcd took its last turn at a location, and has not been restored or refused since. It needs no arbiter.
+func HasServedAt(ctx context.Context, etcd clientv3.KV, location string) (bool, error) {
+	l, _, err := readLocal(ctx, etcd)
+	return l.Location == location && l.Mark == "" && l.Restored == "", err
 }

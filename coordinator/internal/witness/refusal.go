@@ -44,9 +44,13 @@ type Refused struct {
 	Member  string `json:"member"`
 	Address string `json:"address"`
 	Cause   string `json:"cause"`
+	// Moved means that only --refuse-moved-etcd refuses it; see ConfirmMoved.
+	Moved bool `json:"moved,omitempty"`
 	// Cluster is the position of its etcd among the region's Clusters.
 	Cluster  int `json:"cluster"`
 	Clusters int `json:"clusters"`
+	// Announced is the arbiter's revision of the refusal.
+	Announced int64 `json:"-"`
 }
 
 // ListRefused returns the coordinators whose stores are refused, in all regions.
@@ -60,6 +64,7 @@ func ListRefused(ctx context.Context, a *arbiter.Arbiter) ([]Refused, error) {
 		if err := json.Unmarshal(row.Value, &all[i]); err != nil {
 			return nil, fmt.Errorf("the arbiter's row %s/%s: %w", refusalTable, row.Key, err)
 		}
+		all[i].Announced = row.Rev
 	}
 	return all, nil
 }
@@ -84,7 +89,7 @@ func (g *Guard) Code(ctx context.Context) (string, error) {
 
 // Await announces a refusal, and returns nil when the stores should be checked again from the start.
 func (g *Guard) Await(ctx context.Context, member, address string, refusal *Refusal) error {
-	value, err := json.Marshal(Refused{Region: g.Region, Member: member, Address: address, Cause: refusal.Cause, Cluster: g.Cluster, Clusters: g.Clusters})
+	value, err := json.Marshal(Refused{Region: g.Region, Member: member, Address: address, Cause: refusal.Cause, Moved: refusal.IsMoved(), Cluster: g.Cluster, Clusters: g.Clusters})
 	if err != nil {
 		return err
 	}
@@ -105,7 +110,7 @@ func (g *Guard) Await(ctx context.Context, member, address string, refusal *Refu
 			return nil
 		}
 		if s != nil { // still refused
-			err = g.resetOnOrder(ctx, member, s)
+			err = errors.Join(g.acceptMoveOnOrder(ctx, member), g.resetOnOrder(ctx, member, s))
 		}
 		if err != nil && !errors.Is(err, errRace) && ctx.Err() == nil {
 			g.Log.Warn("the refused stores could not be checked or reset; retrying", "err", err)

@@ -1,0 +1,57 @@
+package confinement
+
+import (
+	"context"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+)
+
+func TestOnlyTheOriginalsSuccessorIsNotConfined(t *testing.T) {
+	const own, other = 1, 2
+	for name, c := range map[string]struct {
+		mark            *Mark
+		state           *State
+		hasServed, want bool
+	}{
+		"a restart on a restored arbiter":     {nil, &State{}, true, false},
+		"a blank etcd on a restored arbiter":  {nil, &State{}, false, true},
+		"a restore in place":                  {&Mark{InPlace: true, Arbiter: other}, &State{}, false, false},
+		"a copy that is restored in place":    {&Mark{InPlace: true}, &State{IsCopy: true}, false, true},
+		"a restore on the surviving arbiter":  {&Mark{Arbiter: own}, nil, false, false},
+		"an arbiter that etcdutl restored":    {&Mark{Arbiter: other}, nil, false, true},
+		"an older backup":                     {&Mark{}, &State{}, false, true},
+		"a restart of a confined coordinator": {&Mark{HasEntered: true}, &State{}, true, true},
+		"a single region's copy":              {&Mark{IsCopy: true}, nil, false, true},
+		"a restart after a takeover":          {&Mark{IsCopy: true, HasEntered: true}, nil, true, false},
+	} {
+		if got, err := isConfined(c.mark, c.state, own, c.hasServed); got != c.want || err != nil {
+			t.Errorf("%s is confined: %v, %v", name, got, err)
+		}
+	}
+	if _, err := isConfined(&Mark{IsCopy: true, Arbiter: own}, &State{}, own, false); err == nil {
+		t.Error("a copy may start on the original's arbiter")
+	}
+}
+
+func TestATakeoverCoversOnlyItsAddress(t *testing.T) {
+	service := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		if r.Method != http.MethodGet {
+			t.Errorf("a service without the SDK got %s %s", r.Method, r.URL)
+		}
+	}))
+	defer service.Close()
+	gate := &Gate{State: func(context.Context) (*State, error) {
+		return &State{Tokens: []string{"token"}, Addresses: []string{service.URL + "/pay", "bank:90"}}, nil
+	}}
+	for address, isAllowed := range map[string]bool{
+		service.URL + "/pay/try?gid=1": true, service.URL + "/payroll/try": false, "bank:90/Bank/Try": true, "bank:9000/Bank/Try": false,
+		strings.Replace(service.URL, "//", "//user:secret@", 1) + "/try?secret": false,
+	} {
+		err := gate.Check(t.Context(), address, http.DefaultTransport)
+		if (err == nil) != isAllowed || err != nil && strings.Contains(err.Error(), "secret") {
+			t.Errorf("%s: %v", address, err)
+		}
+	}
+}
