@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"context"
 	"fmt"
 
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
@@ -60,8 +61,13 @@ func (c *Core) makeGlobal(n int, spec *txn.Spec) error {
 
 // LossBound limits the age of a region's unreplicated commits.
 type LossBound interface {
-	// Exceeded is asked every second. While it returns an error, new transactions get global durability or are refused.
+	// Exceeded is asked every second, and must not block. While it returns an error, new transactions get global durability or are refused.
 	Exceeded() error
+}
+
+// ReadLossBound applies a change of Config.LossBound's answer at once.
+func (r *Runner) ReadLossBound(ctx context.Context) error {
+	return r.Ask(ctx, func(c *Core, _ int64) { c.lagging = r.lagging() })
 }
 
 // lagging returns the result of Config.LossBound.

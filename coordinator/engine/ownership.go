@@ -486,9 +486,8 @@ func (r *Runner) sample(ctx context.Context) {
 		}
 		var g Gauges
 		var stuck StuckSummary
-		lagging := r.lagging()
 		if r.Ask(ctx, func(c *Core, at int64) {
-			c.lagging = lagging
+			c.lagging = r.lagging()
 			if err == nil {
 				c.Shed(shedReason(usage))
 				r.shedding.Store(shedReason(usage) != "")

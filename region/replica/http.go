@@ -213,6 +213,8 @@ func (s *Service) getFrom(ctx context.Context, o *origin, address string) ([]byt
 		return nil, err
 	case res.StatusCode == http.StatusGone:
 		return nil, fmt.Errorf("%w: %.200s", errGone, b)
+	case res.StatusCode == http.StatusServiceUnavailable:
+		return nil, fmt.Errorf("%w: %s: %.200s", errUnready, res.Status, b)
 	case res.StatusCode != http.StatusOK:
 		return nil, fmt.Errorf("%s: %.200s", res.Status, b)
 	case strings.HasSuffix(req.URL.Path, "/heads"):
@@ -228,6 +230,8 @@ func (s *Service) ask(ctx context.Context, o *origin) {
 		var a *answer
 		if err == nil {
 			a, err = decodeAnswer(b)
+		} else if errors.Is(err, errUnready) {
+			err = errors.Join(err, s.askReceived(ctx, o))
 		}
 		if err != nil {
 			if ctx.Err() == nil {

@@ -68,6 +68,8 @@ type Config struct {
 	HTTP *http.Client
 	// Seals gives all seals of a slot that the arbiter has, also those written just before. nil: there are none.
 	Seals func(ctx context.Context, n int) ([]slot.Seal, error)
+	// KnownSeals is journal.ApplyConfig.KnownSeals.
+	KnownSeals func(n int, epoch slot.Epoch) ([]slot.Seal, bool)
 	// AllSeals is Seals for every slot. With it, a journal that lacks own events before a handover's seal fetches them. It may be nil.
 	AllSeals func(ctx context.Context) (map[int][]slot.Seal, error)
 	// Owners gives the slots' owners as they are known, nil before they are heard of: where an owner has a forced seal of
@@ -155,7 +157,7 @@ func New(cfg Config) (*Service, error) {
 		s.origins[p.Index].removed.Store(p.Removed)
 		s.acks[p.Index] = map[int]uint64{}
 	}
-	s.apply = cfg.Journal.Applier(journal.ApplyConfig{Own: cfg.Index, Seals: cfg.Seals})
+	s.apply = cfg.Journal.Applier(journal.ApplyConfig{Own: cfg.Index, Seals: cfg.Seals, KnownSeals: cfg.KnownSeals})
 	s.m = newMetrics(s)
 	s.pub = eventlog.NewPublisher(s.publisher())
 	if cfg.Registerer != nil {
