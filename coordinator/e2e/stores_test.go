@@ -149,7 +149,8 @@ func TestOutdatedStoresServeNothingUntilTheRegionIsRecovered(t *testing.T) {
 
 func TestAnEtcdMayMoveOnlyAfterAnOrderlyStop(t *testing.T) {
 	t.Parallel()
-	east := newDeployment(t).coord["east"]
+	d := newDeployment(t)
+	east := d.coord["east"]
 	east.args = append(east.args, "--refuse-moved-etcd")
 	startOnCopy := func(start func(*coordinator)) *coordinator {
 		dir := t.TempDir()
@@ -163,7 +164,18 @@ func TestAnEtcdMayMoveOnlyAfterAnOrderlyStop(t *testing.T) {
 	east.restart()
 	east.signal(syscall.SIGTERM)
 	<-east.done
-	startOnCopy((*coordinator).restart)
+	east = startOnCopy((*coordinator).restart)
+
+	// After a crash, an operator must confirm the move.
+	d.region(1, "nothing was changed", "confirm-moved", "east", "--reason", "too early")
+	d.awaitOutput("region confirm-moved east --reason early", false, "no running coordinator") // The first copy's refusal has expired.
+	east.kill()
+	confirmed := startOnCopy(func(c *coordinator) { c.startRefused("the original may still serve") })
+	d.awaitOutput("region status", true, "next: lockstep region confirm-moved east")
+	d.region(0, "serves on the moved etcd", "confirm-moved", "east", "--reason", "INC-4")
+	d.region(0, "INC-4", "history")
+	confirmed.kill()
+	east.startRefused("older than")
 }
 
 // The fork is made as an earlier release would make it: the arbiter knows no stores, and west is down.

@@ -2,7 +2,9 @@ package e2e
 
 import (
 	"net/http"
+	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -67,4 +69,36 @@ func TestAFailoverLosesOnlyTheBoundedWindowAndNamesAllOfIt(t *testing.T) {
 	if age := p.coord["west"].metric("lockstep_unreplicated_age_seconds"); age != 0 {
 		t.Errorf("west counts %v s of lag for a failed-over region", age)
 	}
+}
+
+func TestARestartWithoutTheArbiterDoesNotStopTheOtherRegion(t *testing.T) {
+	t.Parallel()
+	bounded := []string{"--embedded", "--data-dir", t.TempDir(), "--max-unreplicated-age", "5s"}
+	d := deployOn(t, regionNames, nil, map[string][]string{"west": bounded}, nil, func(*deployment) {})
+	d.region(0, "", d.move("handover", "east", "west")...)
+	d.awaitOutput("region verify", true)
+	east, west, serial := d.coord["east"], d.coord["west"], 0
+	accounts := slices.Concat(d.accounts.moving[:2], d.accounts.west)
+	pays := func() bool {
+		serial++
+		return west.submitSaga("{"+accounts[serial%len(accounts)]+"}saga-"+strconv.Itoa(serial)) == http.StatusOK
+	}
+	eventually(t, time.Minute, "east has stored the seals", func() bool { return strings.Contains(east.log(), "stored the seals") })
+	d.arbiterOff()
+	east.kill()
+	eventually(t, time.Minute, "west exceeds its bound", func() bool { return !pays() })
+	d.awaitOutput("region status --timeout 2s", false, "Every new payment in west gets 503", "lockstep region lift-bound west")
+	for _, period := range []string{"1h", "0"} {
+		d.region(0, "", "lift-bound", "west", "--for", period, "--reason", "INC-3")
+		if got := pays(); got != (period != "0") {
+			t.Errorf("after a lift for %s, west pays: %v", period, got)
+		}
+	}
+	east.launch(filepath.Join(east.dir, "addr.json"))
+	eventually(t, time.Minute, "east has received west's events", pays)
+	if ready := east.get("/readyz"); !strings.Contains(ready, "waiting for the arbiter") {
+		t.Errorf("east says %q", ready)
+	}
+	d.arbiterOn()
+	d.awaitOutput("region verify", true)
 }

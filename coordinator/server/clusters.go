@@ -23,6 +23,7 @@ const arbiterCompactEvery = 5 * time.Minute
 // awaitRegions repeats openRegions while the arbiter is unavailable. The process stays alive and unready meanwhile.
 // It must not start from the region's own records: its slots may have been failed over while it was down.
 func (s *Server) awaitRegions(ctx context.Context) error {
+	defer s.receiveMeanwhile(ctx)()
 	for {
 		err := timed(s.openRegions)(ctx)
 		if !services.Unavailable(err) {

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
-	"errors"
 	"log/slog"
 	"math"
 	"net"
@@ -40,14 +39,7 @@ func (s *Server) probeComponents(ctx context.Context) (components []health.Compo
 		}
 		probes.Go(func() {
 			n, err := s.regions.place.CheckParticipant(ctx, &part)
-			problem := err
-			if problem == nil && part.Can != nil && part.Can.Fenced { // A participant that cannot write is down.
-				if _, problem = paths.ProbeParticipant(ctx, s.regions.fresh, part.Endpoints[s.cfg.Region]); errors.Is(problem, paths.ErrNoProbe) {
-					problem = nil
-				}
-			}
-			component := s.checkParticipantStore(ctx, &part, health.Observed(health.Participant, s.cfg.Region, part.Name, problem))
-			component.HasTimedOut = component.Store == "" && errors.Is(problem, context.DeadlineExceeded)
+			component := s.participantComponent(ctx, &part, err)
 			component.Cause = access.MaskURLs(component.Cause) // Viewers can read it.
 			mu.Lock()
 			defer mu.Unlock()
@@ -103,6 +95,7 @@ func hasAddress(endpoint string) bool {
 
 func (s *Server) serveComponents(w http.ResponseWriter, r *http.Request) {
 	components, _ := s.probeComponents(r.Context())
+	s.markFencesAhead(r.Context(), components)
 	respondJSON(w, r, components, nil)
 }
 

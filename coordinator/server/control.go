@@ -58,6 +58,7 @@ func (s *Server) runControl(ctx context.Context, g *errgroup.Group) {
 		return
 	}
 	g.Go(func() error { return s.gaugeDrift(ctx) })
+	g.Go(func() error { return s.gaugeIncident(ctx) })
 	watcher := s.newWatcher()
 	s.regions.watcher.Store(watcher)
 	g.Go(func() error { return s.watchRegions(ctx, watcher) })

@@ -18,6 +18,10 @@ func (s *Server) register(ctx context.Context) error {
 	if s.cfg.RegisterAs == "" {
 		return nil
 	}
+	if s.isCopy() {
+		s.log.Warn("a restored copy ignores --register-as, because the original's clients would find it")
+		return nil
+	}
 	registry, err := discovery.ParseRegistry(s.cfg.Registry)
 	if err != nil {
 		return fmt.Errorf("registry: %w", err)

@@ -54,6 +54,10 @@ func (f *front) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		(*h).ServeHTTP(w, r)
 		return
 	}
+	f.answerStarting(w, r)
+}
+
+func (f *front) answerStarting(w http.ResponseWriter, r *http.Request) {
 	doing := *f.doing.Load()
 	answerUnready(w, r, "starting: "+doing, "this coordinator is starting: "+doing)
 }

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -31,12 +32,10 @@ func (s *Server) buildMonitors(context.Context) error {
 		s.monitors = append(s.monitors, &health.Monitor{Name: "kafka", Probe: s.regions.replica.CheckKafka})
 	}
 	for _, m := range s.monitors {
-		options := prometheus.GaugeOpts{Name: "lockstep_dependency_up", Help: "1 if the last probe of the dependency succeeded.", ConstLabels: prometheus.Labels{"dependency": m.Name}}
+		options := prometheus.GaugeOpts{Name: "lockstep_dependency_up", Help: "1 if the last probe of the dependency succeeded, and it accepts real writes.", ConstLabels: prometheus.Labels{"dependency": m.Name}}
 		err := s.metrics.Registry().Register(prometheus.NewGaugeFunc(options, func() float64 {
-			if m.Err(0) != nil {
-				return 0
-			}
-			return 1
+			cause, _ := s.failureOf(m)
+			return oneIf(cause == "")
 		}))
 		if err != nil {
 			return err
@@ -59,12 +58,42 @@ func (s *Server) unready() string {
 	return ""
 }
 
-// failing returns the errors of the dependencies whose last probe failed.
+// failureOf returns why a dependency's probe or its real work fails, or "", and for how many milliseconds.
+func (s *Server) failureOf(m *health.Monitor) (cause string, forMillis int64) {
+	if err := m.Err(0); err != nil {
+		cause, forMillis = err.Error(), max(1, m.FailingFor().Milliseconds())
+	}
+	if fault := s.journal.Fault(); fault != nil && m.Name == string(health.Journal) {
+		return cmp.Or(cause, "it rejects writes: "+fault.Cause), max(forMillis, fault.ForMillis)
+	}
+	return cause, forMillis
+}
+
+// failingMillis returns RegionStatus.FailingMillis.
+func (s *Server) failingMillis() map[string]int64 {
+	out := map[string]int64{}
+	for _, m := range s.monitors {
+		if cause, forMillis := s.failureOf(m); cause != "" {
+			out[m.Name] = forMillis
+		}
+	}
+	return out
+}
+
+// degraded returns RegionStatus.Degraded.
+func (s *Server) degraded() map[string]string {
+	if fault := s.journal.Fault(); fault != nil && !fault.OfServer {
+		return map[string]string{string(health.Journal): "it rejects writes: " + fault.Cause}
+	}
+	return nil
+}
+
+// failing returns the errors of the dependencies that do not work at all.
 func (s *Server) failing() map[string]string {
 	out := map[string]string{}
 	for _, m := range s.monitors {
-		if err := m.Err(0); err != nil {
-			out[m.Name] = err.Error()
+		if cause, _ := s.failureOf(m); cause != "" && (m.Err(0) != nil || s.degraded()[m.Name] == "") {
+			out[m.Name] = cause
 		}
 	}
 	s.addFailingShards(out)
@@ -77,11 +106,11 @@ func (s *Server) warnings() (out []string) {
 		out = append(out, "this coordinator is not ready, so its list of members may be out of date: "+why)
 	}
 	for _, m := range s.monitors {
-		if err := m.Err(0); err != nil {
-			out = append(out, m.Name+": "+err.Error())
+		if cause, _ := s.failureOf(m); cause != "" {
+			out = append(out, m.Name+": "+cause)
 		}
 	}
-	out = slices.Concat(out, s.participantStoreWarnings(), s.pathWarnings())
+	out = slices.Concat(out, s.participantStoreWarnings(), s.confinementWarnings(), s.pathWarnings())
 	clusters := map[string]string{}
 	s.addFailingShards(clusters)
 	return append(out, slices.Sorted(maps.Values(clusters))...)

@@ -36,6 +36,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/config"
 	"github.com/lockstep-tx/lockstep/coordinator/dtmwire"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/backup"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/confinement"
 	"github.com/lockstep-tx/lockstep/coordinator/peer"
 	"github.com/lockstep-tx/lockstep/coordinator/peer/peerpb"
 )
@@ -265,6 +266,7 @@ func (s *Server) adminRoutes() *http.ServeMux {
 	mux.HandleFunc("POST /v1/authorize", func(http.ResponseWriter, *http.Request) {}) // the guard's answer is the result
 	s.mountJournalLoss(mux)
 	mux.HandleFunc("GET "+backup.SnapshotPath, s.serveSnapshot)
+	mux.HandleFunc("POST "+confinement.TakeOverPath, s.serveTakeOver)
 	s.mountEnding(mux)
 	s.mountRegions(mux)
 	s.mountParticipantStores(mux)

@@ -68,7 +68,7 @@ func (s *Server) updateMembership(ctx context.Context) error {
 	if slices.Equal(dep.Regions, known.Regions) && slices.Equal(dep.Removed, known.Removed) && slices.Equal(file.Names(), current.Names()) {
 		return unlisted
 	}
-	peers, err := s.replicationPeers(&dep, file)
+	peers, err := s.replicationPeers(&dep, file, r.identity)
 	if err != nil {
 		return err
 	}
@@ -119,7 +119,7 @@ func withoutRemoved(file *topology.File, dep *arbiter.Deployment) *topology.File
 }
 
 // replicationPeers returns the file's other regions, and every removed region.
-func (s *Server) replicationPeers(dep *arbiter.Deployment, file *topology.File) (peers []replica.Peer, err error) {
+func (s *Server) replicationPeers(dep *arbiter.Deployment, file *topology.File, id arbiter.Identity) (peers []replica.Peer, err error) {
 	for _, name := range dep.Removed {
 		peers = append(peers, replica.Peer{Name: name, Index: dep.Index(name), Removed: true})
 	}
@@ -130,7 +130,7 @@ func (s *Server) replicationPeers(dep *arbiter.Deployment, file *topology.File) 
 		if dep.Index(name) == 0 {
 			return nil, fmt.Errorf("regions-file: region %q is not one of the deployment's %v; next: lockstep region add %s --context %s", name, dep.Members(), name, s.cfg.RegionsFile)
 		}
-		kafka, err := services.Kafka(file, name, s.regions.identity)
+		kafka, err := services.Kafka(file, name, id)
 		if err != nil {
 			return nil, err
 		}

@@ -52,7 +52,7 @@ func (s *Server) openParticipantStores(ctx context.Context) (err error) {
 		with.Clusters = s.shards.Clients
 	}
 	s.databases = &participantstore.Witness{Dependencies: with}
-	with.Participants.Transport = s.databases.Transport(with.Participants.Transport)
+	with.Participants.Transport = s.databases.Transport(s.gate.Transport(with.Participants.Transport))
 	return s.databases.Open(ctx)
 }
 

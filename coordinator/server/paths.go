@@ -65,6 +65,9 @@ func (o countedCalls) Called(result engine.CallResult, fails int) {
 		key.Participant = text.Host(c.URL)
 	}
 	s.paths.Call(key, result)
+	if result.Outcome == txn.Stale {
+		s.staleCallMillis.Store(time.Now().UnixMilli())
+	}
 }
 
 // participantAt returns nil unless a URL is that of a registered participant.
@@ -88,7 +91,8 @@ func (s *Server) buildProber() error {
 		return err
 	}
 	r.branchTLS = secure
-	r.fresh = &http.Client{Transport: s.databases.Transport(&http.Transport{TLSClientConfig: secure, DisableKeepAlives: true})}
+	r.plain = &http.Transport{TLSClientConfig: secure, DisableKeepAlives: true}
+	r.fresh = &http.Client{Transport: s.databases.Transport(s.gate.Transport(r.plain))}
 	r.prober = &paths.Prober{
 		Tracker: &s.paths, Region: s.cfg.Region, Owners: r.place.Owners, Table: r.place.Registry().Table, Participant: s.probeParticipant,
 		Read: func(ctx context.Context, n int) error {

@@ -50,7 +50,8 @@ type regions struct {
 	replica *replica.Service
 	applier *applier.Applier
 
-	// fresh calls participants on a new connection each time.
+	// fresh calls participants on a new connection each time. plain is its transport without claims and confinement.
+	plain     *http.Transport
 	fresh     *http.Client
 	branchTLS *tls.Config
 	prober    *paths.Prober
@@ -63,6 +64,8 @@ type regions struct {
 	work     atomic.Pointer[replicationWork]
 
 	unreplicated *unreplicated.Tracker
+	// boundLiftedUntil is nil unless an operator has lifted --max-unreplicated-age.
+	boundLiftedUntil atomic.Pointer[time.Time]
 
 	client   *clientv3.Client // the arbiter's
 	identity arbiter.Identity
@@ -85,7 +88,7 @@ func (s *Server) openRegions(ctx context.Context) (err error) {
 	if _, ok := f.Regions[c.Region]; !ok {
 		return fmt.Errorf("region: %q is not in %s, which has %v", c.Region, c.RegionsFile, f.Names())
 	}
-	s.front.say("waiting for the arbiter")
+	s.front.say(health.WaitingForArbiter)
 	cli, err := services.Arbiter(ctx, f)
 	if err != nil {
 		return fmt.Errorf("regions-file: arbiter: %w", err)
@@ -103,8 +106,7 @@ func (s *Server) openRegions(ctx context.Context) (err error) {
 	}
 	s.regions = &regions{file: f, client: cli, takeover: takeover.New(), arbiter: arbiter.New(cli, s.log), http: &http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{TLSClientConfig: secure, MaxIdleConnsPerHost: 128}}}
 	s.signIn.StoreSignOuts(cli, arbiter.Prefix+"table/signed-out/")
-	s.regions.admin = &http.Client{Timeout: 10 * time.Second, Transport: s.peerTransport(),
-		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }} // nobody redirects who shall get the token
+	s.regions.admin = s.peerClient()
 	s.regions.place, err = place.New(ctx, s.regions.takeover.WithCallbacks(place.Config{
 		Self: c.Region, Topology: f, Arbiter: s.regions.arbiter, Forward: forwarder{s}, HTTP: s.regions.http, Log: s.log,
 		AllAdoptLive: s.allAdoptLive, SkipCommitChecks: c.SkipCommitChecks, Survive: c.SurvivesRegion(), OutcomesLast: c.KeepOutcomes / 2,
@@ -119,6 +121,11 @@ func (s *Server) openRegions(ctx context.Context) (err error) {
 		return fmt.Errorf("regions-file: %w", err)
 	}
 	return err
+}
+
+// peerClient follows no redirect, which would get the token.
+func (s *Server) peerClient() *http.Client {
+	return &http.Client{Timeout: 10 * time.Second, Transport: s.peerTransport(), CheckRedirect: adminclient.NoRedirect}
 }
 
 // peerTransport asks the other regions' admin addresses: by this coordinator's certificate, or with LOCKSTEP_TOKEN.
@@ -188,7 +195,7 @@ func (s *Server) buildRegions() error {
 		},
 		Mine: s.mine, Publishes: s.publishes, OwnersChanged: r.place.Changed, NotCurrent: r.notCurrent, Shared: !s.cfg.Embedded, Registerer: s.metrics.Registry(), Log: s.log,
 	}
-	if cfg.Peers, err = s.replicationPeers(&dep, r.file); err != nil {
+	if cfg.Peers, err = s.replicationPeers(&dep, r.file, r.identity); err != nil {
 		return err
 	}
 	r.place.SetRegions(dep, withoutRemoved(r.file, &dep))
@@ -198,6 +205,7 @@ func (s *Server) buildRegions() error {
 		Applies: s.applies, Log: s.log,
 	})
 	cfg.Durable, cfg.Cut, cfg.Advanced = r.applier.Told, r.applier.Back, r.applier.Wake
+	cfg.KnownSeals = s.knownSeals(r.identity.ID)
 	cfg.RecordFormat = func() int { return commonRecordFormat(s.runner.View()) }
 	r.replica, err = replica.New(cfg)
 	if err != nil {
@@ -231,6 +239,7 @@ func (s *Server) runRegions(ctx context.Context, g *errgroup.Group) {
 	g.Go(func() error { s.regions.unreplicated.Run(ctx); return nil })
 	g.Go(func() error { s.regions.seed.Run(ctx); return nil })
 	g.Go(func() error { s.regions.prober.Run(ctx); return nil })
+	g.Go(func() error { s.rememberArbiter(ctx); return nil })
 	g.Go(func() error { s.reportTopic(ctx); return nil })
 	g.Go(func() error { s.regions.takeover.ForgetDecisions(ctx); return nil })
 	g.Go(func() error { s.regions.takeover.FollowReserved(ctx); return nil })
@@ -259,6 +268,7 @@ func (s *Server) mountRegions(mux *http.ServeMux) {
 	}}).Mount(mux)
 	mux.HandleFunc("GET "+witness.Path, s.serveStores)
 	mux.HandleFunc("GET "+paths.Route, s.servePaths)
+	mux.HandleFunc("POST "+adminclient.LiftBoundPath, s.serveLiftBound)
 	mux.HandleFunc("GET "+health.Path, s.serveComponents)
 	mux.HandleFunc("GET /v1/region/holds", s.regions.takeover.ServeHolds)
 	mux.HandleFunc("GET "+adminclient.AppliedPath, s.serveApplied)
@@ -308,6 +318,8 @@ func (s *Server) mountRegions(mux *http.ServeMux) {
 		// Another coordinator may have completed a slot's recovery.
 		st.Diverged = slices.DeleteFunc(r.place.Diverged(), func(d place.Diverged) bool { return !s.runner.Recovering(d.Slot) })
 		st.Deployment, st.Failing = r.identity.ID, s.failing()
+		st.Degraded, st.FailingMillis = s.degraded(), s.failingMillis()
+		st.BoundLiftedMillis = s.boundLiftedFor().Milliseconds()
 		st.ReadsRecordFormat = commonRecordFormat(s.runner.View())
 		st.KeepFinishedMillis, st.KeepOutcomesMillis = s.cfg.KeepFinished.Milliseconds(), s.cfg.KeepOutcomes.Milliseconds()
 		s.addJournalDamage(&st)

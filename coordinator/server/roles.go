@@ -10,7 +10,9 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/api/apipb"
 	"github.com/lockstep-tx/lockstep/coordinator/auth"
 	"github.com/lockstep-tx/lockstep/coordinator/dtmwire"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/backup"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/confinement"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/ending"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/journalguard"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/nativehttp"
@@ -52,7 +54,7 @@ func (s *Server) adminRole(r *http.Request) auth.Role {
 		return auth.RoleNone
 	case path == "/console", strings.HasPrefix(path, "/console/"), strings.HasPrefix(path, signin.Prefix):
 		return auth.RoleNone
-	case path == backup.SnapshotPath:
+	case path == backup.SnapshotPath, path == adminclient.LiftBoundPath, path == confinement.TakeOverPath:
 		return auth.RoleAdmin
 	case strings.HasPrefix(path, controlPrefix):
 		return auth.RoleViewer
@@ -85,6 +87,7 @@ var unauditedPosts = []string{
 	"/v1/authorize", "/v1/region/reached", "/v1/drift/known", "/v1/drift/branches", "/v1/drift/forgotten", "/v1/drift/lost", "/v1/drift/since",
 	"/v1/transaction/retry", "/v1/transaction/stop", "/v1/transaction/resolve", ending.Path, "/v1/adopt", "/v1/region/canary", "/v1/region/unstop",
 	participantstore.PositionsPath, storerecovery.Path, journalguard.Path, settlement.PostingsPath, settlement.ReplicatedPath, settlement.OverrulePath, settlement.WaivePath,
+	adminclient.LiftBoundPath, confinement.TakeOverPath,
 }
 
 // auditChanges logs every other POST with its caller, so that a new route is audited by default.

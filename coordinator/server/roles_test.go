@@ -43,7 +43,7 @@ var admitted = map[string]string{
 		POST:/v1/region/reached POST:/v1/region/canary POST:/v1/region/unstop POST:/v1/region/give-up POST:/v1/region/seed POST:/v1/region/freeze POST:/v1/region/divergence/settle
 		POST:/v1/region/divergence/postings POST:/v1/region/divergence/replicated POST:/v1/region/divergence/overrule POST:/v1/region/divergence/waive
 		POST:/v1/drift/forgotten POST:/v1/drift/publish POST:/v1/drift/lost POST:/v1/drift/restore POST:/v1/drift/since POST:/v1/drift/known POST:/v1/drift/branches`,
-	"admin": "GET:/v1/backup/etcd POST:/v1/transaction/end POST:/v1/adopt POST:/debug/clock/advance /debug/pprof/cmdline",
+	"admin": "GET:/v1/backup/etcd POST:/v1/backup/take-over POST:/v1/region/lift-bound POST:/v1/transaction/end POST:/v1/adopt POST:/debug/clock/advance /debug/pprof/cmdline",
 	"":      "Peer/Do Peer/ListLive",
 }
 

@@ -54,6 +54,7 @@ func (s *Server) Run(ctx context.Context) error {
 		g.Go(func() error { return s.keepStores(gctx, stopEngine) })
 		g.Go(func() error { s.watchJournal(gctx); return nil })
 	}
+	g.Go(func() error { s.confined.Run(gctx); return nil })
 	s.runParticipantStores(gctx, g)
 	s.runControl(gctx, g)
 	s.maintainClusters(gctx, g)
@@ -155,6 +156,7 @@ func (s *Server) drain(ctx context.Context, h *http.Server, graceful, hard func(
 
 // trim drops what the journal need not keep any more.
 func (s *Server) trim(ctx context.Context) {
+	s.advanceSequences(ctx)
 	tick := time.NewTicker(s.TrimEvery)
 	defer tick.Stop()
 	for {
@@ -163,6 +165,7 @@ func (s *Server) trim(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
+		s.advanceSequences(ctx)
 		if s.isRejoining(ctx) {
 			continue
 		}
@@ -184,6 +187,12 @@ func (s *Server) trim(ctx context.Context) {
 				break
 			}
 		}
+	}
+}
+
+func (s *Server) advanceSequences(ctx context.Context) {
+	if err := s.journal.AdvanceSequences(ctx); err != nil && ctx.Err() == nil {
+		s.log.Warn("the journal's sequences were not checked", "err", err)
 	}
 }
 

@@ -30,8 +30,10 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/dtmwire"
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/access"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/confinement"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/health"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/journalguard"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/lastknown"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/participantstore"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/paths"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/planning"
@@ -94,6 +96,13 @@ type Server struct {
 	storeRecovery *storerecovery.Service
 
 	paths paths.Tracker
+	// staleCallMillis is when a participant last refused a call's epoch.
+	staleCallMillis atomic.Int64
+
+	confined *confinement.Member
+	gate     *confinement.Gate
+	// lastKnown is nil without regions, and with --survive region.
+	lastKnown *lastknown.Cache
 
 	unquoteKeys    bool
 	journalURLFile string
@@ -124,7 +133,8 @@ func open(ctx context.Context, cfg *config.Config, version string, log *slog.Log
 	}
 	s := &Server{TrimEvery: min(trimEvery, max(cfg.KeepFinished, time.Second)), cfg: cfg, version: version, log: log, clock: clock.New(), journalURLFile: journalURLFile}
 	for _, step := range []func(context.Context) error{
-		s.openSecurity, s.openKeyset, s.openListeners, s.openFront, s.chooseKeyRule, timed(s.openStore), timed(s.openJournal), s.awaitRegions, timed(s.bindAndNoteStores), timed(s.openParticipantStores), s.build, s.admitStores, timed(s.trackReplication), s.buildMonitors, s.registerGauges, s.registerShardGauges,
+		s.openSecurity, s.openKeyset, s.openListeners, s.openFront, s.chooseKeyRule, timed(s.openStore), timed(s.openJournal), timed(s.openLastKnown), s.awaitRegions,
+		timed(s.openConfinement), timed(s.bindAndNoteStores), timed(s.openParticipantStores), s.build, s.admitStores, timed(s.trackReplication), s.buildMonitors, s.registerGauges, s.registerShardGauges,
 	} {
 		if err := step(ctx); err != nil {
 			return nil, errors.Join(err, s.Close())
@@ -242,7 +252,7 @@ func (s *Server) build(ctx context.Context) error {
 		return err
 	}
 	s.invoker = invoke.New(invoke.Config{InFlightMax: c.BranchInflightMax, BreakerFails: c.BreakerFails, BreakerPause: c.BreakerPause, Allow: allow, TLS: secure, Resolve: s.resolver(), Witness: s.callWitness(), Around: s.aroundCall(), Log: s.log,
-		Proxy: s.branchProxy(), Registry: c.Registry, ConnectionAge: c.BranchConnectionAge, SingleRegion: s.regions == nil, DTMAnswers: c.DtmAnswers})
+		Gate: s.gate.Check, Proxy: s.branchProxy(), Registry: c.Registry, ConnectionAge: c.BranchConnectionAge, SingleRegion: s.regions == nil, DTMAnswers: c.DtmAnswers})
 	s.onClose(func() error { s.invoker.Close(); return nil })
 	var creds credentials.TransportCredentials
 	if s.certs != nil {

@@ -114,7 +114,11 @@ func (s *Server) handleRefusal(ctx context.Context, refusal *witness.Refusal) er
 		s.log.Warn("accepting outdated stores; unknown gids are refused until lockstep journal accept-loss", "cause", refusal.Cause, "in_doubt", inDoubt)
 		return errStoresChanged
 	}
-	s.log.Error(refusal.Error(), "next", "start it on the region's own stores, or run lockstep region recover "+s.cfg.Region, "only_if_no_region_survives", "--rebind-stores="+code)
+	next := "start it on the region's own stores, or run lockstep region recover " + s.cfg.Region
+	if refusal.IsMoved() {
+		next = "if the original has stopped, run lockstep region confirm-moved " + s.cfg.Region
+	}
+	s.log.Error(refusal.Error(), "next", next, "only_if_no_region_survives", "--rebind-stores="+code)
 	if err := s.refuseWhile(refusal.Error(), func() error { return s.regions.witness.Await(ctx, s.member.ID, s.hostAndAdminPort(), refusal) }); err != nil {
 		return err
 	}

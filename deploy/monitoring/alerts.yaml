@@ -2,6 +2,17 @@
 groups:
   - name: lockstep
     rules:
+      # The cause is no label of the alert, because a change of its text would restart the alert.
+      - alert: LockstepIncident
+        expr: max by (component, runbook) (lockstep_incident{component!=""})
+        for: 15s
+        labels: {severity: critical}
+        annotations:
+          summary: The first problem of lockstep region status is critical.
+          description: >-
+            {{ with printf "lockstep_incident{component=%q}" $labels.component | query }}{{ . | first | label "cause" }}{{ end }}.
+            {{ $value | humanizePercentage }} of the requests fail. Follow docs/{{ $labels.runbook }}.
+          runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/alerts.md#incident
       - alert: LockstepCoordinatorDown
         expr: up{job="lockstep"} == 0
         for: 2m

@@ -3,6 +3,21 @@ rule_files: [alerts.yaml]
 tests:
   - interval: 1m
     input_series:
+      - {series: 'lockstep_incident{region="east"}', values: 0+0x30 stale}
+      - {series: 'lockstep_incident{region="east",component="journal in west",cause="the disk is full",runbook="runbooks/alerts.md#store-down"}', values: _x31 0.75+0x30}
+      - {series: 'lockstep_incident{region="west",component="journal in west",cause="the disk is full",runbook="runbooks/alerts.md#store-down"}', values: _x31 0.7+0x30}
+    alert_rule_test:
+      - {alertname: LockstepIncident, eval_time: 30m, exp_alerts: []}
+      - alertname: LockstepIncident
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: {severity: critical, component: journal in west, runbook: "runbooks/alerts.md#store-down"}
+            exp_annotations:
+              summary: The first problem of lockstep region status is critical.
+              description: the disk is full. 75% of the requests fail. Follow docs/runbooks/alerts.md#store-down.
+              runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/alerts.md#incident
+  - interval: 1m
+    input_series:
       - {series: 'up{job="lockstep"}', values: 1+0x30 0+0x30}
     alert_rule_test:
       - {alertname: LockstepCoordinatorDown, eval_time: 30m, exp_alerts: []}

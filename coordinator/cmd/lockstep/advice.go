@@ -47,6 +47,14 @@ func (c *contextFile) command(o *opened, a control.Action) string {
 		line = own("region recover %s --reason REASON", a.Region)
 	case control.RecoverParticipant:
 		line = own("participant recover --region %s --reason REASON", a.Region)
+	case control.AdmitServer:
+		line = own("participant recover --region %s --old-server-stopped --reason REASON", a.Region)
+	case control.ConfirmMoved:
+		line = own("region confirm-moved %s --reason REASON", a.Region)
+	case control.LiftBound:
+		line = own("region lift-bound %s --for 1h --reason REASON", a.Region)
+	case control.TakeOver:
+		line = own("backup take-over --address %s --reason REASON", shellQuote(a.Endpoint))
 	case control.ChangeAtRisk:
 		line = own("region at-risk %s", a.Region)
 	case control.HandOver:

@@ -33,6 +33,7 @@ type backupCmd struct {
 		Region  restoreRegionCmd  `cmd:"" help:"Restore a stopped region into empty stores. Takes the coordinator's configuration."`
 		Arbiter restoreArbiterCmd `cmd:"" help:"Restore one arbiter member. Restore every member from the same backup."`
 	} `cmd:"" help:"Verify a backup and restore it. Existing data is never overwritten."`
+	TakeOver backupTakeOverCmd `cmd:"" help:"Let a restored deployment call participants that were not restored with it. The original must no longer use them."`
 }
 
 type backupLocation struct {
@@ -183,6 +184,13 @@ func (c *backupRegionCmd) Run(e *env) (err error) {
 					out.line("warning: participant " + p.Name + " is not included; add --participant-db, or back it up after this command")
 				}
 			}
+			if err != nil {
+				return err
+			}
+			ctx, cancel := context.WithTimeout(e.ctx, o.Timeout)
+			defer cancel()
+			source.Origin = backup.OriginOf(o.File)
+			source.Origin.ArbiterCluster, err = o.Arbiter.ClusterID(ctx)
 			return err
 		})
 		if err != nil {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -8,6 +9,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/config"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/backup"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/confinement"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/encryption"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/services"
 )
@@ -16,13 +18,14 @@ type restoreRegionCmd struct {
 	Seed        bool `help:"Use another region's backup as the initial copy of this one." xor:"mode"`
 	NoSurvivors bool `help:"Restore although no other region has survived. Everything after the backup is lost." xor:"mode"`
 	DryRun      bool `help:"Run every check, and write nothing."`
+	asCopy
 	regionStores
 }
 
 // Run restores the region.
 func (c *restoreRegionCmd) Run(e *env) error {
 	cfg, err := c.settings(e)
-	if err != nil {
+	if err = cmp.Or(err, c.checkCopyName()); err != nil {
 		return err
 	}
 	if cfg.Keyset != "" {
@@ -33,6 +36,9 @@ func (c *restoreRegionCmd) Run(e *env) error {
 	return c.fetch(e, backup.OfRegion, func(l *backup.Local) (err error) {
 		target := backup.Target{DataDir: cfg.DataDir, JournalURL: cfg.JournalAddress(), Participants: c.ParticipantDB, SessionPooler: c.SessionPooler}
 		mode, err := c.mode(e, &l.Manifest, &target)
+		if err == nil && mode == backup.Standalone {
+			err = c.mark(e, &l.Manifest, &target)
+		}
 		if err != nil {
 			return fmt.Errorf("%w; nothing was changed", err)
 		}
@@ -51,6 +57,7 @@ func (c *restoreRegionCmd) Run(e *env) error {
 		if mode == backup.Standalone {
 			out.line(fmt.Sprintf("LOST WINDOW: from %s until the failure (at most %v). Transactions in it are missing, or only partly posted.",
 				l.Started.Format(time.RFC3339), time.Since(l.Started).Truncate(time.Second)+time.Second))
+			c.printConfinement(out, target.Mark)
 		}
 		if c.DryRun {
 			return out.finish(l.CheckTarget(e.ctx, target), dryRunPassed, "")
@@ -64,6 +71,8 @@ func (c *restoreRegionCmd) Run(e *env) error {
 // mode chooses how to restore, and checks that the deployment's state allows it. It sets the target's index.
 func (c *restoreRegionCmd) mode(e *env, m *backup.Manifest, target *backup.Target) (backup.Mode, error) {
 	switch {
+	case c.Seed && c.AsCopy != "":
+		return 0, usageError{errors.New("--seed and --as-copy exclude each other; seed a copy's further regions from a backup of that copy")}
 	case c.Seed && (m.Deployment == "" || m.Region == c.Region):
 		return 0, usageError{errors.New("--seed requires a backup of another region of the deployment")}
 	case !c.Seed && m.Region != c.Region:
@@ -74,7 +83,7 @@ func (c *restoreRegionCmd) mode(e *env, m *backup.Manifest, target *backup.Targe
 		return backup.Standalone, nil
 	case c.RegionsFile == "":
 		return 0, usageError{errors.New("the backup is of one of several regions; give --regions-file")}
-	case c.NoSurvivors:
+	case c.NoSurvivors, c.AsCopy != "":
 		o, err := c.regions().load(e)
 		if err != nil {
 			return 0, err
@@ -89,6 +98,33 @@ func (c *restoreRegionCmd) mode(e *env, m *backup.Manifest, target *backup.Targe
 		return backup.Seed, err
 	}
 	return backup.CatchUp, err
+}
+
+// mark decides whether a Standalone restore replaces its original.
+func (c *restoreRegionCmd) mark(e *env, m *backup.Manifest, target *backup.Target) (err error) {
+	var to backup.Origin
+	if c.RegionsFile != "" {
+		o, err := c.regions().load(e)
+		if err != nil {
+			return err
+		}
+		to = backup.OriginOf(o.File)
+	}
+	target.CopyName = c.AsCopy
+	target.Mark, err = m.MarkFor(to, c.AsCopy != "" || m.Origin.Serves(e.ctx))
+	return err
+}
+
+func (c *restoreRegionCmd) printConfinement(out *linePrinter, mark confinement.Mark) {
+	const effect = " calls only the participants that are restored with it. See docs/" + confinement.Runbook
+	switch {
+	case c.AsCopy != "":
+		out.line("COPY: this deployment" + effect)
+	case mark.IsCopy:
+		out.line("COPY: the original deployment still serves, so this one" + effect)
+	case !mark.InPlace:
+		out.line("NEW ADDRESSES: if the arbiter is restored too, then until you run lockstep backup take-over, this deployment" + effect)
+	}
 }
 
 func (c *restoreRegionCmd) nextSteps(cfg *config.Config, mode backup.Mode, newRegion bool, restored backup.Restored) (result, command string) {
@@ -107,6 +143,7 @@ func (c *restoreRegionCmd) nextSteps(cfg *config.Config, mode backup.Mode, newRe
 
 type restoreArbiterCmd struct {
 	backupLocation
+	asCopy
 	Name    string   `help:"Name of this member." required:""`
 	DataDir string   `help:"Empty directory for the member's data." required:"" placeholder:"DIR"`
 	Cluster []string `help:"Every member's peer address, as for lockstep arbiter." required:"" placeholder:"NAME=HOST:PORT"`
@@ -116,6 +153,9 @@ type restoreArbiterCmd struct {
 
 // Run restores one member.
 func (c *restoreArbiterCmd) Run(e *env) error {
+	if err := c.checkCopyName(); err != nil {
+		return err
+	}
 	return c.fetch(e, backup.OfArbiter, func(l *backup.Local) error {
 		if err := printManifest(e, &l.Manifest); err != nil {
 			return err
@@ -123,9 +163,13 @@ func (c *restoreArbiterCmd) Run(e *env) error {
 		out := &linePrinter{e: e}
 		out.line("LOST WINDOW: participant registrations, audit lines and global decisions in the arbiter since " + l.Started.Format(time.RFC3339) +
 			". Slot owners and epochs are recovered from the running regions.")
-		err := l.RestoreArbiter(backup.Member{Name: c.Name, DataDir: c.DataDir, Cluster: c.Cluster, TLS: c.PeerTLS}, c.DryRun)
+		err := l.RestoreArbiter(e.ctx, backup.Member{CopyName: c.AsCopy, Name: c.Name, DataDir: c.DataDir, Cluster: c.Cluster, TLS: c.PeerTLS}, c.DryRun)
 		if c.DryRun {
 			return out.finish(err, dryRunPassed, "")
+		}
+		if c.AsCopy != "" {
+			return out.finish(err, "restored member "+c.Name+" of the copy "+c.AsCopy+". Restore the others in the same way, start them all, and then restore a region",
+				"lockstep backup restore region BACKUP --as-copy "+c.AsCopy+" --config FILE")
 		}
 		return out.finish(err, "restored member "+c.Name+". Restore the others from the same backup and start them all. Do not restart coordinators before the next command",
 			"lockstep region restored --context FILE")

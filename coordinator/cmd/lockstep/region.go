@@ -29,6 +29,9 @@ type regionCmd struct {
 	Unstop     regionUnstopCmd     `cmd:"" group:"Resume after a repair:" help:"Resume replication of a stopped slot after you have repaired the cause. No event is skipped."`
 	Restored   regionRestoredCmd   `cmd:"" group:"Resume after a repair:" help:"After restoring the arbiter from a backup, raise every epoch above those used since the backup."`
 
+	ConfirmMoved regionConfirmMovedCmd `cmd:"" group:"Resume after a repair:" help:"Confirm that the original of a moved etcd has stopped, so that its coordinator starts."`
+	LiftBound    regionLiftBoundCmd    `cmd:"" group:"Resume after a repair:" help:"Let a region exceed --max-unreplicated-age for a while. It needs no restart and no arbiter. A failover could then lose more."`
+
 	Preflight regionPreflightCmd `cmd:"" group:"Move slots between running regions:" help:"Check whether slots can be moved, and exit with 1 if not. Changes nothing."`
 	Plan      regionPlanCmd      `cmd:"" group:"Move slots between running regions:" help:"Print what a handover would do. Changes nothing."`
 	Handover  regionHandoverCmd  `cmd:"" group:"Move slots between running regions:" help:"Move slots to another region while both are running. No transaction is lost."`
@@ -113,6 +116,9 @@ func (c *regionStatusCmd) print(e *env, o *opened, status *control.Status) error
 		}
 		return json.NewEncoder(e.out).Encode(out)
 	}
+	if err := c.printIssues(e, o, status.Issues); err != nil {
+		return err
+	}
 	w := tabwriter.NewWriter(e.out, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(w, "REGION\tSTATE\tSLOTS\tOPEN\tEXPOSED\tLAG\tHEARD\tCOPIES LAG\tARBITER")
 	for _, v := range status.Regions {
@@ -126,6 +132,9 @@ func (c *regionStatusCmd) print(e *env, o *opened, status *control.Status) error
 			slots += fmt.Sprintf(" (%d by force)", v.Forced)
 		}
 		if v.Status == nil {
+			if arbiterFailure(status) != nil {
+				slots = "?"
+			}
 			fmt.Fprintf(w, "%s\t%s\t%s\t?\t?\t?\t?\t?\t?\n", v.Region, v.State, slots)
 			continue
 		}

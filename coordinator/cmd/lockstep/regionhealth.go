@@ -9,6 +9,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/internal/control"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/health"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/services"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/text"
 )
 
 // Run shows the regions. Without the arbiter it shows what the coordinators know, and fails.
@@ -52,7 +53,7 @@ func arbiterFailure(status *control.Status) error {
 	return fmt.Errorf("arbiter: %s", status.Arbiter[0].Cause)
 }
 
-// printHealth prints the components of each region and of the arbiter, and then every issue.
+// printHealth prints the components of each region and of the arbiter.
 func printHealth(e *env, status *control.Status) error {
 	out := &linePrinter{e: e}
 	list := func(title string, components []health.Component) {
@@ -73,13 +74,32 @@ func printHealth(e *env, status *control.Status) error {
 		list(r.Region+": ", r.Components)
 	}
 	list("", status.Arbiter)
-	for _, issue := range status.Issues {
+	return out.err
+}
+
+// printIssues prints each cause with its effect, and its consequences in one line each.
+func (c *regionStatusCmd) printIssues(e *env, o *opened, issues []control.Issue) error {
+	out := &linePrinter{e: e}
+	for _, issue := range issues {
+		if issue.CausedBy != "" {
+			out.line("    as a result: " + text.ShortenCause(issue.Summary, 240))
+			continue
+		}
 		severity := "WARNING: "
 		if issue.Critical {
 			severity = "CRITICAL: "
 		}
 		out.line(severity + issue.Summary)
+		if issue.Clients != "" {
+			out.line("  " + issue.Clients)
+		}
 		out.line("  " + strings.TrimSpace(issue.Effect+" See docs/"+issue.Runbook))
+		if step := c.command(o, issue.Action); step != "" && issue.Action.Kind != control.ShowStatus {
+			out.line("  run: " + step)
+		}
+	}
+	if len(issues) > 0 {
+		out.line("")
 	}
 	return out.err
 }

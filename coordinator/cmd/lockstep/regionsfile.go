@@ -115,7 +115,7 @@ func (c *contextFile) connect(e *env, o *opened) (disconnect func(), err error) 
 	}
 	o.Arbiter = arbiter.New(cli, slog.New(slog.NewTextHandler(e.err, nil)))
 	o.Arbiter.Caller, err = arbiterCaller(o.File, cli.Username)
-	if err := errors.Join(err, o.Arbiter.CheckFormat(ctx)); err != nil {
+	if err := errors.Join(err, cmp.Or(o.Arbiter.CheckFormat(ctx), o.confine(ctx))); err != nil {
 		cli.Close()
 		return nil, err
 	}

@@ -18,7 +18,7 @@ const (
 	Path = "/v1/activity"
 	// Step is the length of a bucket. Kept is the number of buckets.
 	Step = 2 * time.Second
-	Kept = 150
+	Kept = 451
 
 	participantsMax = 20
 	// Others collects the calls to participants beyond the limit.
@@ -35,6 +35,8 @@ var testWrite = regexp.MustCompile(`^\{c\d+\}canary-[0-9a-f-]{36}$`)
 type Counts struct {
 	Succeeded int              `json:"succeeded"`
 	Latency   [len(bounds)]int `json:"latency"`
+	// Failed counts the requests without an outcome. An abort is neither that nor a success.
+	Failed int `json:"failed,omitempty"`
 }
 
 func (c Counts) with(succeeded bool, millis float64) Counts {
@@ -94,6 +96,7 @@ func (r *Recorder) Failed(took time.Duration) {
 	defer r.mu.Unlock()
 	b := r.current()
 	b.Transactions = b.Transactions.with(false, took.Seconds()*1000)
+	b.Transactions.Failed++
 }
 
 // Called counts a branch call that was sent.

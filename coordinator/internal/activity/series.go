@@ -11,6 +11,8 @@ type Point struct {
 	// The percentiles are interpolated within a histogram's buckets.
 	P50Millis float64 `json:"p50_ms"`
 	P99Millis float64 `json:"p99_ms"`
+	// Failure is the share of requests that have failed or stalled.
+	Failure float64 `json:"failure"`
 }
 
 // Series adds up the buckets of several coordinators. It returns one point for each complete Step before now, oldest first.
@@ -49,6 +51,7 @@ func Series(buckets []Bucket, now time.Time) (transactions []Point, participants
 
 func (c *Counts) add(other Counts) {
 	c.Succeeded += other.Succeeded
+	c.Failed += other.Failed
 	for i, n := range other.Latency {
 		c.Latency[i] += n
 	}
@@ -62,7 +65,7 @@ func (c *Counts) point(at int64) Point {
 	if total == 0 {
 		return Point{At: at}
 	}
-	return Point{at, total / Step.Seconds(), float64(c.Succeeded) / total, c.latencyAt(total * 0.5), c.latencyAt(total * 0.99)}
+	return Point{at, total / Step.Seconds(), float64(c.Succeeded) / total, c.latencyAt(total * 0.5), c.latencyAt(total * 0.99), float64(c.Failed) / total}
 }
 
 func (c *Counts) latencyAt(rank float64) float64 {

@@ -1,6 +1,8 @@
 package adminclient
 
 import (
+	"maps"
+
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/paths"
 	"github.com/lockstep-tx/lockstep/region/place"
@@ -16,6 +18,12 @@ type RegionStatus struct {
 	Deployment string `json:"deployment,omitempty"`
 	// Failing has the error of each dependency that does not work: etcd, journal or kafka.
 	Failing map[string]string `json:"failing,omitempty"`
+	// Degraded has the error of each that rejects only some of its work. A failover would not cure that.
+	Degraded map[string]string `json:"degraded,omitempty"`
+	// FailingMillis has for how long each of those has failed, where that is known.
+	FailingMillis map[string]int64 `json:"failing_ms,omitempty"`
+	// BoundLiftedMillis is for how much longer an operator has lifted --max-unreplicated-age.
+	BoundLiftedMillis int64 `json:"bound_lifted_ms,omitempty"`
 	// Version is the program's version. NowMillis is the coordinator's clock in Unix milliseconds.
 	Version   string `json:"version"`
 	NowMillis int64  `json:"now_ms"`
@@ -60,6 +68,14 @@ type RegionStatus struct {
 	Diverged []place.Diverged `json:"diverged,omitempty"`
 }
 
+// Unhealthy returns Failing and Degraded together.
+func (s *RegionStatus) Unhealthy() map[string]string {
+	all := map[string]string{}
+	maps.Copy(all, s.Degraded)
+	maps.Copy(all, s.Failing)
+	return all
+}
+
 // Coordinator describes one coordinator that answered.
 type Coordinator struct {
 	Member  string `json:"member"`
@@ -75,3 +91,6 @@ const AppliedPath = "/v1/region/applied"
 // GiveUpPath takes a POST. The coordinator then hands back the failed-over slots that its etcd does not know, and leaves their recovery markers.
 // Each parameter slot names another one, which is about to be failed over.
 const GiveUpPath = "/v1/region/give-up"
+
+// LiftBoundPath takes a POST with the parameters for, a duration, and reason. The coordinator ignores --max-unreplicated-age for that long.
+const LiftBoundPath = "/v1/region/lift-bound"

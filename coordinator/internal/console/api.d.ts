@@ -6,6 +6,7 @@ interface ActivityPoint {
   success: number;
   p50_ms: number;
   p99_ms: number;
+  failure: number;
 }
 
 interface AdminAccount {
@@ -110,6 +111,9 @@ interface AdminclientRegionStatus {
   member: string;
   deployment?: string;
   failing?: Record<string, string> | null;
+  degraded?: Record<string, string> | null;
+  failing_ms?: Record<string, number> | null;
+  bound_lifted_ms?: number;
   version: string;
   now_ms: number;
   reads_record_format?: number;
@@ -167,6 +171,9 @@ interface ApiActivity {
   transactions: Array<ActivityPoint> | null;
   participants: Record<string, Array<ActivityPoint> | null> | null;
   missing?: Array<string> | null;
+  regions?: Record<string, Array<ActivityPoint> | null> | null;
+  moves?: Array<ApiSlotMove> | null;
+  moves_error?: string;
 }
 
 interface ApiApproval {
@@ -222,6 +229,12 @@ interface ApiCheck {
   warning?: boolean;
   list?: boolean;
   action?: ApiAction;
+}
+
+interface ApiClientOutcomes {
+  requests: number;
+  failed: number;
+  failing: boolean;
 }
 
 interface ApiDecideRequest {
@@ -384,6 +397,10 @@ interface ApiIssue {
   runbook: string;
   action: ApiAction;
   critical: boolean;
+  part?: ApiPart;
+  caused_by?: string;
+  failing_ms?: number;
+  clients?: string;
 }
 
 interface ApiLeg {
@@ -438,6 +455,13 @@ interface ApiOutcome {
   ok: boolean;
   problem?: string;
   next: ApiAction;
+}
+
+interface ApiPart {
+  kind: string;
+  region?: string;
+  from?: string;
+  name?: string;
 }
 
 interface ApiParticipant {
@@ -524,6 +548,7 @@ interface ApiRegion {
   at_risk?: Array<ApiAtRisk> | null;
   away?: number;
   refused?: Array<WitnessRefused> | null;
+  clients?: ApiClientOutcomes;
   rejects?: boolean;
 }
 
@@ -614,6 +639,14 @@ interface ApiSettleRequest {
 interface ApiSettlement {
   transactions: Array<SettlementResult> | null;
   dry_run: boolean;
+}
+
+interface ApiSlotMove {
+  kind: string;
+  from: string;
+  to: string;
+  begun: number;
+  ended: number;
 }
 
 interface ApiStartFailover {
@@ -835,6 +868,10 @@ interface HealthComponent {
   store?: string;
   unchecked?: boolean;
   overloaded?: boolean;
+  degraded?: boolean;
+  fence_ahead?: boolean;
+  confined?: string;
+  failing_ms?: number;
   effect?: string;
   runbook?: string;
   alert?: string;
@@ -853,6 +890,7 @@ interface PathsPath {
   last_failure_ms?: number;
   error?: string;
   probe_error?: string;
+  failing_ms?: number;
 }
 
 interface PlaceAccountProblem {
@@ -1014,6 +1052,7 @@ interface WitnessRefused {
   member: string;
   address: string;
   cause: string;
+  moved?: boolean;
   cluster: number;
   clusters: number;
 }

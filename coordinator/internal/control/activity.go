@@ -1,6 +1,7 @@
 package control
 
 import (
+	"cmp"
 	"context"
 	"net/http"
 	"slices"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/internal/activity"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
+	"github.com/lockstep-tx/lockstep/region/failover"
 )
 
 // Activity is the recent traffic of one region or of all regions.
@@ -18,6 +20,33 @@ type Activity struct {
 	Participants map[string][]activity.Point `json:"participants"`
 	// Missing lists the regions in which a coordinator did not answer.
 	Missing []string `json:"missing,omitempty"`
+	// Regions has each region's part of Transactions.
+	Regions map[string][]activity.Point `json:"regions,omitempty"`
+	// Moves has the failovers and handovers of the period, unless MovesError says why they could not be read.
+	Moves      []SlotMove `json:"moves,omitempty"`
+	MovesError string     `json:"moves_error,omitempty"`
+}
+
+// SlotMove is a failover or handover. Its times are Unix milliseconds, and one that is running ends now.
+type SlotMove struct {
+	Kind  failover.Kind `json:"kind"`
+	From  string        `json:"from"`
+	To    string        `json:"to"`
+	Begun int64         `json:"begun"`
+	Ended int64         `json:"ended"`
+}
+
+func (s Monitor) addMoves(ctx context.Context, out *Activity, now time.Time) {
+	runs, err := s.conductor(Actor{}).Runs(ctx)
+	if err != nil {
+		out.MovesError = err.Error()
+	}
+	for _, run := range runs {
+		if ended := cmp.Or(run.EndedMillis, now.UnixMilli()); ended > now.Add(-activity.Kept*activity.Step).UnixMilli() {
+			out.Moves = append(out.Moves, SlotMove{run.Plan.Kind, run.Plan.From, run.Plan.To, run.BegunMillis, ended})
+		}
+	}
+	slices.SortFunc(out.Moves, func(a, b SlotMove) int { return cmp.Compare(a.Begun, b.Begun) })
 }
 
 // Activity adds up the traffic of a region's coordinators, or of every region's if region is empty.
@@ -44,6 +73,8 @@ func (s Monitor) Activity(ctx context.Context, region string) (*Activity, error)
 	defer cancel()
 	var mu sync.Mutex
 	var all sync.WaitGroup
+	all.Go(func() { s.addMoves(ctx, out, now) })
+	byRegion := map[string][]activity.Bucket{}
 	for _, name := range names {
 		for _, base := range s.File.Regions[name].Admin {
 			all.Go(func() {
@@ -51,7 +82,7 @@ func (s Monitor) Activity(ctx context.Context, region string) (*Activity, error)
 				err := s.Regions.CallAt(ctx, base, http.MethodGet, activity.Path, &own)
 				mu.Lock()
 				defer mu.Unlock()
-				if buckets = append(buckets, own...); err != nil && !slices.Contains(out.Missing, name) {
+				if byRegion[name] = append(byRegion[name], own...); err != nil && !slices.Contains(out.Missing, name) {
 					out.Missing = append(out.Missing, name)
 				}
 			})
@@ -59,6 +90,11 @@ func (s Monitor) Activity(ctx context.Context, region string) (*Activity, error)
 	}
 	all.Wait()
 	slices.Sort(out.Missing)
+	out.Regions = map[string][]activity.Point{}
+	for name, own := range byRegion {
+		out.Regions[name], _ = activity.Series(own, now)
+		buckets = append(buckets, own...)
+	}
 	out.Transactions, out.Participants = activity.Series(buckets, now)
 	return out, nil
 }

@@ -99,7 +99,7 @@ func (l *issueList) addAtRisk(failed string, risk AtRisk) {
 	if impact.Critical {
 		rank = rankAccounts
 	}
-	l.addImpact(rank, impact, change, "the at-risk policy of %d slots from %s is %s", risk.Slots, failed, RiskText(risk.Risk))
+	l.addImpact(rank, impact, change, "the at-risk policy of %d slots from %s is %s", risk.Slots, failed, RiskText(risk.Risk)).about(partPolicy, failed)
 }
 
 const policyPath = protocol.Policy

@@ -13,6 +13,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/internal/health"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/services"
 	"github.com/lockstep-tx/lockstep/region/slot"
+	"github.com/lockstep-tx/lockstep/region/storecheck"
 )
 
 // StatusWithoutArbiter returns what the coordinators know, after reading the arbiter has failed with cause.
@@ -41,6 +42,7 @@ func (s Monitor) StatusWithoutArbiter(ctx context.Context, cause error) (*Status
 	s.addComponents(ctx, out, fmt.Errorf("no majority answers from here: %w", cause))
 	out.addSurvivalWithoutArbiter()
 	out.Issues = issues(out.Regions, "", DriftStatus{}, out.addIssues)
+	out.addClients()
 	return out, nil
 }
 
@@ -59,7 +61,7 @@ func (s Monitor) addComponents(ctx context.Context, out *Status, arbiterErr erro
 			}
 			continue
 		}
-		r.Components = append(r.Components, health.Dependencies(r.Region, r.Status.Failing)...)
+		r.Components = append(r.Components, health.Dependencies(r.Region, r.Status.Unhealthy())...)
 		all.Go(func() {
 			err := s.Regions.Call(ctx, r.Region, http.MethodGet, health.Path, &probed[i])
 			if err != nil && !adminclient.HasStatus(err, http.StatusNotFound) { // Older releases lack the route.
@@ -89,9 +91,9 @@ func (s Monitor) addComponents(ctx context.Context, out *Status, arbiterErr erro
 
 // addIssues adds the issues of the arbiter, the participants, stuck transactions and unfinished failovers.
 func (status *Status) addIssues(l *issueList) {
-	majority := status.Arbiter[0]
-	l.addFailing(rankStopped, majority, Action{Kind: CheckArbiter})
-	if majority.Up {
+	if !status.Arbiter[0].Up {
+		status.addArbiterOutage(l)
+	} else {
 		for _, member := range status.Arbiter[1:] {
 			l.addFailing(rankRedundancy, member, Action{Kind: CheckArbiter})
 		}
@@ -101,7 +103,10 @@ func (status *Status) addIssues(l *issueList) {
 			l.addStuck(&r)
 		}
 		for _, c := range r.Components {
-			if c.Kind == health.Participant {
+			switch needsDecision := c.Store == string(storecheck.NewServer) || c.Confined != ""; {
+			case needsDecision:
+				l.addFailing(rankDecision, c, participantAction(c))
+			case c.Kind == health.Participant:
 				l.addFailing(rankAccounts, c, participantAction(c))
 			}
 		}
@@ -112,6 +117,23 @@ func (status *Status) addIssues(l *issueList) {
 			l.addAtRisk(r.Region, risk)
 		}
 	}
+}
+
+// addArbiterOutage states the outage's real effect.
+func (status *Status) addArbiterOutage(l *issueList) {
+	majority, action := status.Arbiter[0], Action{Kind: CheckArbiter}
+	for _, r := range status.Regions {
+		if r.Status == nil {
+			continue
+		}
+		majority.FailingMillis = max(majority.FailingMillis, r.Status.ArbiterMillis)
+		if r.Status.Lagging != "" && !status.wantsSurvival() {
+			majority.Effect = "Every new payment in " + r.Region + " gets 503, because it exceeds --max-unreplicated-age and cannot decide globally."
+			majority.Runbook = liftRunbook
+			action = Action{Kind: LiftBound, Region: r.Region, Note: "unless you can restart the arbiter now; a failover could then lose more"}
+		}
+	}
+	l.addFailing(rankStopped, majority, action)
 }
 
 // addReturned reports a region that runs again after a failover. Only the operator knows whether its original disks still exist.
@@ -127,7 +149,7 @@ func (l *issueList) addReturned(r *Region) {
 			impact.Runbook += "#when-to-use---disks-lost"
 		}
 	}
-	l.addImpact(rank, impact, action, "region %s has returned, and %d of its slots are still failed over", r.Region, cmp.Or(r.Away, r.Lost))
+	l.addImpact(rank, impact, action, "region %s has returned, and %d of its slots are still failed over", r.Region, cmp.Or(r.Away, r.Lost)).about(partRecovery, r.Region)
 }
 
 func disksLostNote(region string) string {

@@ -29,7 +29,7 @@ func FailingStore(failing map[string]string) (store string) {
 // FailingService names a replicated participant that is down. A failover would not help any other, and would only move an overload.
 func FailingService(table *registry.Table, components []health.Component) string {
 	for _, c := range components {
-		if part := table.Named(c.Name); c.Kind == health.Participant && !c.Up && !c.Overloaded && part != nil && part.EffectivePlacement() == registry.Replicated {
+		if part := table.Named(c.Name); c.Kind == health.Participant && c.NeedsFailover() && part != nil && part.EffectivePlacement() == registry.Replicated {
 			return "participant " + c.Name
 		}
 	}

@@ -91,6 +91,8 @@ func (d *DriftStatus) unverified(now time.Time) string {
 	switch {
 	case d.VerifiedMillis == 0:
 		what = "no transaction has been verified yet"
+	case age < -reconcile.FutureMargin:
+		return "the verified-up-to time is in the future, so the scanner's clock or this machine's is wrong; the scanner starts again once its clock is right"
 	case age <= max(verifiedAgeMax, 3*millis(d.IntervalMillis)):
 		return ""
 	}
@@ -124,7 +126,7 @@ func (l *issueList) addUnverified(drift DriftStatus) {
 		if drift.awaitsScanner() {
 			action = Action{Kind: ShowStatus, Note: "wait, and check again"}
 		}
-		l.add(rankDrift, "runbooks/alerts.md#drift-scan-stale", action, "%s", drift.Unverified)
+		l.add(rankDrift, "runbooks/alerts.md#drift-scan-stale", action, "%s", drift.Unverified).about(partVerification, "")
 	}
 	if drift.Unreadable != "" && !drift.UnreadableAllowed {
 		l.add(rankDrift, "reference/drift-scans.md#what-is-not-compared", Action{Kind: ListParticipants},

@@ -114,6 +114,11 @@ const (
 	RecoverParticipant ActionKind = "recover_participant"
 	// ArbiterRestored makes a restored arbiter safe to use.
 	ArbiterRestored ActionKind = "arbiter_restored"
+	// These end the wait of a self-check by an operator's decision.
+	AdmitServer  ActionKind = "admit_server"
+	ConfirmMoved ActionKind = "confirm_moved"
+	LiftBound    ActionKind = "lift_bound"
+	TakeOver     ActionKind = "take_over"
 	// Force means to repeat the request with its force option.
 	Force ActionKind = "force"
 	// Repeat means to send the same request again.

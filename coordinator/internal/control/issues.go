@@ -21,16 +21,26 @@ type Issue struct {
 	// Runbook is a page of the manual, such as runbooks/link-down.md.
 	Runbook string `json:"runbook"`
 	Action  Action `json:"action"`
-	// Critical means that payments or replication have stopped for some accounts.
+	// Critical means that payments or replication have stopped for some accounts, for longer than a restart takes.
 	Critical bool `json:"critical"`
+	Part     Part `json:"part,omitzero"`
+	// CausedBy names the part of the issue that explains this one. It is empty for a cause, which its consequences follow.
+	CausedBy string `json:"caused_by,omitempty"`
+	// FailingMillis is for how long it has lasted, or 0 if that is unknown.
+	FailingMillis int64 `json:"failing_ms,omitempty"`
+	// Clients says how many requests are affected. Only the first issue has it.
+	Clients string `json:"clients,omitempty"`
 }
+
+const liftRunbook = "runbooks/arbiter-lost.md#lift-the-bound"
 
 // lagMax is the replication lag that counts as an issue.
 const lagMax = 30 * time.Second
 
-// Issues are listed in the order of these ranks.
+// Unrelated issues of equal severity are listed in the order of these ranks.
 const (
-	rankStopped = iota
+	rankDecision = iota
+	rankStopped
 	rankOperation
 	rankAccounts
 	rankLink
@@ -45,18 +55,34 @@ const (
 
 type issueList [rankCount][]Issue
 
-func (l *issueList) add(rank int, runbook string, action Action, format string, args ...any) {
-	l[rank] = append(l[rank], Issue{Summary: fmt.Sprintf(format, args...), Runbook: runbook, Action: action, Critical: rank == rankStopped || rank == rankAccounts})
+func (l *issueList) add(rank int, runbook string, action Action, format string, args ...any) *Issue {
+	return l.addImpact(rank, health.Impact{Runbook: runbook, Critical: rank == rankStopped || rank == rankAccounts}, action, format, args...)
 }
 
-func (l *issueList) addImpact(rank int, impact health.Impact, action Action, format string, args ...any) {
-	l[rank] = append(l[rank], Issue{Summary: fmt.Sprintf(format, args...), Effect: impact.Effect, Runbook: impact.Runbook, Action: action, Critical: impact.Critical})
+// addImpact returns the new issue, which may be changed until the next one is added.
+func (l *issueList) addImpact(rank int, impact health.Impact, action Action, format string, args ...any) *Issue {
+	summary := text.WithoutJSON(fmt.Sprintf(format, args...))
+	l[rank] = append(l[rank], Issue{Summary: summary, Effect: impact.Effect, Runbook: impact.Runbook, Action: action, Critical: impact.Critical})
+	return &l[rank][len(l[rank])-1]
+}
+
+func (i *Issue) about(kind health.Kind, region string) { i.Part = Part{Kind: kind, Region: region} }
+
+func (i *Issue) between(kind health.Kind, from, to string) {
+	i.Part = Part{Kind: kind, From: from, Region: to}
 }
 
 func (l *issueList) addFailing(rank int, c health.Component, action Action) {
-	if !c.Up {
-		l.addImpact(rank, c.Impact, action, "%s is failing: %s", c, text.ShortenCause(c.Cause, 300))
+	if c.Up {
+		return
 	}
+	state := "failing"
+	if c.Cause == health.ErrStarting.Error() {
+		state, c.Effect, c.Critical = "not in use yet", "", false
+	}
+	issue := l.addImpact(rank, c.Impact, action, "%s is %s: %s", c, state, text.ShortenCause(text.WithoutJSON(c.Cause), 300))
+	issue.Part = Part{Kind: c.Kind, Region: c.Region, Name: c.Name}
+	issue.FailingMillis = c.FailingMillis
 }
 
 // issues lists what needs an operator. operation describes the operation in progress, if any. more adds further issues.
@@ -80,9 +106,10 @@ func issues(regions []Region, operation string, drift DriftStatus, more ...func(
 		add(&list)
 	}
 	list.addRestoredArbiter(regions)
+	list.addClocks(regions)
 	list.addPaths(regions)
 	if operation != "" {
-		list.add(rankOperation, "runbooks/handover-stuck.md", Action{Kind: Resume}, "%s", operation)
+		list.add(rankOperation, "runbooks/handover-stuck.md", Action{Kind: Resume}, "%s", operation).about(partOperation, "")
 	}
 	if drift.Open+drift.Quarantined > 0 {
 		runbook := "runbooks/alerts.md#drift-found"
@@ -92,32 +119,39 @@ func issues(regions []Region, operation string, drift DriftStatus, more ...func(
 		list.add(rankDrift, runbook, Action{Kind: PlanRepairs}, "unresolved drift findings: %d with an automatic repair, %d for manual review", drift.Open, drift.Quarantined)
 	}
 	if drift.Problem != "" && !drift.Paused {
-		list.add(rankDrift, "drift.md", Action{Kind: ScanDrift}, "the last drift scan was incomplete: %s", drift.Problem)
+		list.add(rankDrift, "drift.md", Action{Kind: ScanDrift}, "the last drift scan was incomplete: %s", drift.Problem).about(partVerification, "")
 	}
 	list.addUnverified(drift)
 	list.addOverduePasses(drift.Passes)
-	return append([]Issue{}, slices.Concat(list[:]...)...)
+	return arrange(slices.Concat(list[:]...))
 }
 
 func (l *issueList) addUnreachable(r *Region, regions []Region) {
 	impact := health.Impacts[health.Region]
 	impact.Effect = strings.TrimSpace(impact.Effect + " " + r.remnants)
 	survivor := slices.IndexFunc(regions, func(other Region) bool { return other.Status != nil })
+	action := Action{Kind: CheckRegion, Region: r.Region}
 	if r.owned() > 0 && survivor >= 0 {
-		l.addImpact(rankStopped, impact, Action{Kind: WatchRegion, From: r.Region, To: regions[survivor].Region}, "region %s does not answer: %s", r.Region, text.Shorten(r.Error, 120))
+		action = Action{Kind: WatchRegion, From: r.Region, To: regions[survivor].Region}
+	}
+	issue := l.addImpact(rankStopped, impact, action, "region %s does not answer: %s", r.Region, text.ShortenCause(text.WithoutJSON(r.Error), 200))
+	issue.about(health.Region, r.Region)
+	if survivor < 0 || r.Rejects {
 		return
 	}
-	l.addImpact(rankStopped, impact, Action{Kind: CheckRegion, Region: r.Region}, "region %s does not answer: %s", r.Region, text.Shorten(r.Error, 200))
+	if origin := originOf(regions[survivor].Status, r.Region); origin != nil && origin.HeardMillis >= 0 {
+		issue.FailingMillis = max(1, origin.HeardMillis)
+	}
 }
 
 func (l *issueList) addRegion(r *Region, lost map[string]int) {
 	if r.Error != "" {
-		l.addImpact(rankStopped, health.Impacts[health.Coordinator], Action{Kind: ShowDetails}, "some coordinators in %s do not answer (%s): %s", r.Region, r.State, text.Shorten(r.Error, 200))
+		l.addImpact(rankStopped, health.Impacts[health.Coordinator], Action{Kind: ShowDetails}, "some coordinators in %s do not answer (%s): %s", r.Region, r.State, text.Shorten(r.Error, 200)).about(health.Coordinator, r.Region)
 	}
 	if diverged := r.Status.Diverged; len(diverged) > 0 {
 		l.add(rankStopped, "runbooks/divergence.md", Action{Kind: ListDivergence}, "%d transactions of %s must be posted: %s", len(diverged), r.Region, text.Shorten(diverged[0].Why, 200))
 	} else if r.Forced > 0 {
-		l.add(rankRecovery, "runbooks/region-lost.md", Action{Kind: ListInDoubt, Region: r.Region}, "%d slots that %s took in a failover have not recovered", r.Forced, r.Region)
+		l.add(rankRecovery, "runbooks/region-lost.md", Action{Kind: ListInDoubt, Region: r.Region}, "%d slots that %s took in a failover have not recovered", r.Forced, r.Region).about(partRecovery, r.Region)
 	}
 	if broken := slices.Sorted(maps.Keys(r.Status.Unpublishable)); len(broken) > 0 {
 		l.add(rankStopped, "runbooks/slot-stopped.md", Action{Kind: ScanDrift}, "slot %d of %s does not replicate: %s", broken[0], r.Region, text.Shorten(r.Status.Unpublishable[broken[0]], 200))
@@ -126,7 +160,7 @@ func (l *issueList) addRegion(r *Region, lost map[string]int) {
 		switch stop := firstStop(&origin, lost[origin.Region] > 0); {
 		case stop == nil:
 		case stop.Missing: // It continues when its origin answers.
-			l.add(rankStopped, "runbooks/slot-stopped.md", Action{Kind: CheckRegion, Region: origin.Region}, "slot %d of %s waits for missing events in %s: %s", stop.Slot, origin.Region, r.Region, text.ShortenCause(stop.Reason, 400))
+			l.add(rankStopped, "runbooks/slot-stopped.md", Action{Kind: CheckRegion, Region: origin.Region}, "slot %d of %s waits for missing events in %s: %s", stop.Slot, origin.Region, r.Region, text.ShortenCause(stop.Reason, 400)).between(partReplication, origin.Region, r.Region)
 		default:
 			l.add(rankStopped, "runbooks/slot-stopped.md", Action{Kind: Unstop, Region: r.Region, From: origin.Region, Slots: strconv.Itoa(stop.Slot)}, "replication of slot %d from %s to %s has stopped; repair the cause first: %s", stop.Slot, origin.Region, r.Region, text.Shorten(stop.Reason, 200))
 		}
@@ -145,12 +179,13 @@ func firstStop(origin *replica.OriginStatus, failedOver bool) *replica.SlotStop 
 }
 
 func (l *issueList) addAccounts(r *Region) {
-	for _, c := range health.Dependencies(r.Region, r.Status.Failing) {
+	for _, c := range health.Dependencies(r.Region, r.Status.Unhealthy()) {
 		if r.Away+r.Lost > 0 && r.owned() == 0 {
 			c.Effect = "The region has no slots, so only its recovery waits."
 			c.Critical = false
 		}
-		l.addFailing(rankAccounts, c, Action{Kind: VerifyRegions})
+		c.FailingMillis = r.Status.FailingMillis[strings.TrimSpace(string(c.Kind)+" "+c.Name)]
+		l.addFailing(rankAccounts, c, Action{Kind: VerifyRegions, Note: "after you have repaired that server"})
 	}
 	if reason := r.Status.ApplyStuck; reason != "" {
 		impact, action := health.Impact{Runbook: "runbooks/handover-stuck.md"}, Action{Kind: ListParticipants}
@@ -158,16 +193,16 @@ func (l *issueList) addAccounts(r *Region) {
 			impact.Effect = "The participants answer their probes. If this lasts for more than a minute, the account may have been altered."
 			action.Kind = ScanDrift
 		}
-		l.addImpact(rankReplicas, impact, action, "replicas in %s wait for a participant: %s", r.Region, text.ShortenCause(reason, 500))
+		l.addImpact(rankReplicas, impact, action, "replicas in %s wait for a participant: %s", r.Region, text.ShortenCause(reason, 500)).about(partReplicas, r.Region)
 	}
 	if r.Forced > 0 { // After a failover, accounts are adopted once their known effects are posted.
 		return
 	}
 	if n := len(r.Blocked); n > 0 {
-		l.add(rankAccounts, "runbooks/handover-stuck.md", Action{Kind: ScanDrift}, "%d accounts are blocked in %s", n, r.Region)
+		l.add(rankAccounts, "runbooks/handover-stuck.md", Action{Kind: ScanDrift}, "%d accounts are blocked in %s", n, r.Region).about(partAccounts, r.Region)
 	}
 	if n := len(r.Status.Unadopted); n > 0 {
-		l.add(rankAccounts, "runbooks/handover-stuck.md", Action{Kind: ScanDrift}, "%d slots moved to %s without their accounts, whose payments wait", n, r.Region)
+		l.add(rankAccounts, "runbooks/handover-stuck.md", Action{Kind: ScanDrift}, "%d slots moved to %s without their accounts, whose payments wait", n, r.Region).about(partAccounts, r.Region)
 	}
 }
 
@@ -175,25 +210,30 @@ func (l *issueList) addLinks(r *Region, regions []Region, lost map[string]int) {
 	const runbook = "runbooks/link-down.md"
 	verify := Action{Kind: VerifyRegions}
 	if ms := r.Status.ArbiterMillis; silent(ms) {
-		l.add(rankLink, runbook, Action{Kind: CheckRegion, Region: r.Region}, "%s cannot reach the arbiter (last response: %s), so its global decisions wait", r.Region, Age(ms))
+		l.add(rankLink, runbook, Action{Kind: CheckRegion, Region: r.Region}, "%s cannot reach the arbiter (last response: %s), so its global decisions wait", r.Region, Age(ms)).about(partArbiterLink, r.Region)
 	}
 	if r.Status.Lagging != "" {
 		impact := health.Impact{Effect: "New transactions there use global durability, or get 503 if they cannot.", Runbook: runbook}
-		l.addImpact(rankLink, impact, verify, "%s", text.Shorten(r.Status.Lagging, 200))
+		l.addImpact(rankLink, impact, verify, "%s", text.Shorten(r.Status.Lagging, 200)).about(partBound, r.Region)
+	}
+	if left := millis(r.Status.BoundLiftedMillis); left > 0 {
+		l.add(rankRedundancy, liftRunbook, Action{Kind: ShowStatus}, "--max-unreplicated-age is lifted in %s for another %v, so a failover could lose more", r.Region, left.Round(time.Second))
 	}
 	if r.Status.ArbiterFull {
-		l.add(rankLink, "runbooks/arbiter-full.md", verify, "the arbiter is %d%% full, so new transactions with global durability are refused", r.Status.ArbiterPercent)
+		l.add(rankLink, "runbooks/arbiter-full.md", verify, "the arbiter is %d%% full, so new transactions with global durability are refused", r.Status.ArbiterPercent).about(partArbiterLink, r.Region)
 	}
 	for _, origin := range r.Status.Origins {
 		up := slices.ContainsFunc(regions, func(other Region) bool { return other.Region == origin.Region && other.Status != nil })
 		switch {
 		case !up || lost[origin.Region] > 0:
 		case silent(origin.HeardMillis):
-			l.add(rankLink, runbook, verify, "%s receives no heartbeats from %s (last one: %s), although both are up", r.Region, origin.Region, Age(origin.HeardMillis))
+			l.add(rankLink, runbook, verify, "%s receives no heartbeats from %s (last one: %s), although both are up", r.Region, origin.Region, Age(origin.HeardMillis)).between(partLink, origin.Region, r.Region)
+		case origin.KafkaError != "":
+			l.add(rankLink, runbook, verify, "%s cannot read the Kafka of %s: %s", r.Region, origin.Region, text.ShortenCause(origin.KafkaError, 200)).between(partReplication, origin.Region, r.Region)
 		case origin.LagMillis >= lagMax.Milliseconds() && r.Away+r.Lost > 0:
-			l.add(rankLink, runbook, verify, "%s is %d ms behind %s after its outage; act only if that does not fall", r.Region, origin.LagMillis, origin.Region)
+			l.add(rankLink, runbook, verify, "%s is %d ms behind %s after its outage; act only if that does not fall", r.Region, origin.LagMillis, origin.Region).between(partReplication, origin.Region, r.Region)
 		case origin.LagMillis >= lagMax.Milliseconds():
-			l.add(rankLink, runbook, verify, "%s is %d ms behind %s; check that both can reach the Kafka of %s", r.Region, origin.LagMillis, origin.Region, origin.Region)
+			l.add(rankLink, runbook, verify, "%s is %d ms behind %s; check that both can reach the Kafka of %s", r.Region, origin.LagMillis, origin.Region, origin.Region).between(partReplication, origin.Region, r.Region)
 		}
 	}
 }

@@ -201,6 +201,12 @@ func (s Registry) awaitReplicas(ctx context.Context, a Actor, region string, wai
 
 // participantAction is the next step for a participant that is failing.
 func participantAction(c health.Component) Action {
+	if c.Confined != "" {
+		return Action{Kind: TakeOver, Endpoint: c.Confined, Note: "only if the original deployment is gone; in a copy, register its own endpoints instead"}
+	}
+	if c.FenceAhead {
+		return Action{Kind: ArbiterRestored, Note: "after you have stopped any copy; then scan for drift"}
+	}
 	if c.Store == "" {
 		return Action{Kind: ListParticipants}
 	}
@@ -208,7 +214,7 @@ func participantAction(c health.Component) Action {
 		return Action{Kind: RecoverParticipant, Region: c.Region, Note: "after all of its processes use one database"}
 	}
 	if c.Store == string(storecheck.NewServer) {
-		return Action{Kind: RecoverParticipant, Region: c.Region, Note: "it lists the choices; nothing is needed if those coordinators answer again"}
+		return Action{Kind: AdmitServer, Region: c.Region, Note: "only if the previous server has stopped and this one has all of its commits; nothing is needed if those coordinators answer again"}
 	}
 	return Action{Kind: RecoverParticipant, Region: c.Region, Note: "unless it only runs on the wrong database; then correct that and restart it"}
 }

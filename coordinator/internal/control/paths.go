@@ -36,8 +36,11 @@ func (l *issueList) addPaths(regions []Region) {
 			}
 		}
 	}
+	slices.SortStableFunc(failing, func(a, b paths.Path) int {
+		return slices.Index(layers, health.Kind(a.Kind)) - slices.Index(layers, health.Kind(b.Kind))
+	})
 	impact := health.Impact{Runbook: pathRunbook, Critical: true}
-	if !slices.ContainsFunc(slices.Concat(l[:]...), func(i Issue) bool { return i.Critical }) {
+	if !slices.ContainsFunc(slices.Concat(l[:]...), func(i Issue) bool { return i.mayFailPayments() }) {
 		impact.Effect = "No failed component explains this." + commonCallee(failing)
 	}
 	for _, path := range failing {
@@ -45,7 +48,9 @@ func (l *issueList) addPaths(regions []Region) {
 			impact.Effect = strings.TrimSpace(fmt.Sprintf("%s The last failure was %v ago. Without another, this clears automatically within %v of it.",
 				impact.Effect, millis(path.LastFailureMillis).Round(time.Second), paths.Window))
 		}
-		l.addImpact(rankPaths, impact, Action{Kind: VerifyRegions}, "%s: %s", text.Escape(path.String()), text.ShortenCause(path.Problem(paths.Linger), 400))
+		issue := l.addImpact(rankPaths, impact, Action{Kind: VerifyRegions}, "%s: %s", text.Escape(path.String()), text.ShortenCause(path.Problem(paths.Linger), 400))
+		issue.Part = Part{Kind: health.Kind(path.Kind), From: path.Entry, Region: path.Home, Name: text.Escape(path.Participant)}
+		issue.FailingMillis = path.FailingMillis
 		impact.Effect = "" // The first issue says it for all.
 	}
 	l.addWaits(regions)
@@ -60,7 +65,7 @@ func (l *issueList) addWaits(regions []Region) {
 		}
 		for _, path := range r.Status.Paths {
 			if waits := path.Waits(); waits != "" {
-				l.addImpact(rankRecovery, impact, Action{Kind: ShowDetails}, "%s: %s", text.Escape(path.String()), waits)
+				l.addImpact(rankRecovery, impact, Action{Kind: ShowDetails}, "%s: %s", text.Escape(path.String()), waits).about(partClients, r.Region)
 			}
 		}
 	}
@@ -92,7 +97,7 @@ func explained(path paths.Path, regions []Region) bool {
 
 func (l *issueList) addRestoredArbiter(regions []Region) {
 	if slices.ContainsFunc(regions, func(r Region) bool { return r.Status != nil && r.Status.ArbiterRestored }) {
-		l.add(rankStopped, "runbooks/arbiter-lost.md", Action{Kind: ArbiterRestored}, "the arbiter was restored from a backup, so the slots' owners that it shows are outdated")
+		l.add(rankStopped, "runbooks/arbiter-lost.md", Action{Kind: ArbiterRestored}, "the arbiter was restored from a backup, so the slots' owners that it shows are outdated").about(health.Arbiter, "")
 	}
 }
 

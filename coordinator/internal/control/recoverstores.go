@@ -44,8 +44,11 @@ func (l *issueList) addRefused(r *Region) {
 			impact.Effect, impact.Critical = "The region's other coordinators serve its slots. Stop this one, or correct its stores.", false
 		case r.owned() == 0:
 			impact.Effect, impact.Critical = "The region has no slots, so only its recovery waits.", false
+		case c.Moved:
+			action = Action{Kind: ConfirmMoved, Region: r.Region, Note: "only if the original has stopped"}
+			impact.Effect = "Payments in its slots get 503 until you confirm that the original has stopped."
 		}
-		l.addImpact(rank, impact, action, "the coordinator of %s at %s serves nothing, because %s", r.Region, text.Escape(c.Address), text.Escape(c.Cause))
+		l.addImpact(rank, impact, action, "the coordinator of %s at %s serves nothing, because %s", r.Region, text.Escape(c.Address), text.Escape(c.Cause)).about(health.Etcd, r.Region)
 	}
 }
 

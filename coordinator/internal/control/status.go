@@ -34,7 +34,7 @@ type Status struct {
 	Arbiter []health.Component `json:"arbiter,omitempty"`
 	// Survival is set with --survive region.
 	Survival *Survival `json:"survival,omitempty"`
-	// Issues lists the conditions that need an operator, most urgent first.
+	// Issues lists the conditions that need an operator, most urgent first. Each cause precedes its consequences.
 	Issues []Issue `json:"issues"`
 }
 
@@ -66,6 +66,8 @@ type Region struct {
 	Away int `json:"away,omitempty"`
 	// Refused lists its coordinators that run but serve nothing, because their stores are not the region's current ones.
 	Refused []witness.Refused `json:"refused,omitempty"`
+	// Clients has the outcomes of the requests that it has recently taken.
+	Clients ClientOutcomes `json:"clients,omitzero"`
 	// Rejects means that a coordinator runs but refuses the caller's credentials.
 	Rejects bool `json:"rejects,omitempty"`
 }
@@ -129,6 +131,7 @@ func (s Monitor) Status(ctx context.Context) (*Status, error) {
 	}
 	out.Drift.holdBack(regions)
 	out.Issues = out.listIssues(owners)
+	out.addClients()
 	return out, nil
 }
 
@@ -248,6 +251,13 @@ func (r *Region) merge(st *adminclient.RegionStatus) {
 	for name, problem := range st.Failing {
 		put(&sum.Failing, name, problem)
 	}
+	for name, problem := range st.Degraded {
+		put(&sum.Degraded, name, problem)
+	}
+	for name, lasted := range st.FailingMillis {
+		put(&sum.FailingMillis, name, max(sum.FailingMillis[name], lasted))
+	}
+	sum.BoundLiftedMillis = max(sum.BoundLiftedMillis, st.BoundLiftedMillis)
 	for n, reason := range st.Unpublishable {
 		put(&sum.Unpublishable, n, reason)
 	}
@@ -284,8 +294,9 @@ func (r *Region) FailedDependencies() []Check { return r.failures(func(string) b
 // failures is FailedDependencies, plus a check for each needed origin whose Kafka the region cannot read.
 func (r *Region) failures(needed func(origin string) bool) []Check {
 	var out []Check
-	for _, name := range slices.Sorted(maps.Keys(r.Status.Failing)) {
-		out = append(out, Check{Name: name + " in " + r.Region, Text: r.Status.Failing[name]})
+	unhealthy := r.Status.Unhealthy()
+	for _, name := range slices.Sorted(maps.Keys(unhealthy)) {
+		out = append(out, Check{Name: name + " in " + r.Region, Text: unhealthy[name]})
 	}
 	for _, origin := range r.Status.Origins {
 		if origin.KafkaError != "" && needed(origin.Region) {

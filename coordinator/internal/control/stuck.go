@@ -24,10 +24,10 @@ func (l *issueList) addStuck(r *Region) {
 		} else if tx.Phase == engine.StuckInDoubt {
 			impact.Effect, impact.Runbook = "A failed region has committed its gid, and that request may be only partly posted.", "runbooks/in-doubt.md"
 		}
-		l.addImpact(rankStuck, impact, action, "%s", describeStuck(r.Region, tx))
+		l.addImpact(rankStuck, impact, action, "%s", describeStuck(r.Region, tx)).about(partStuck, r.Region)
 	}
 	if more := stuck.Count - len(stuck.Oldest); more > 0 {
-		l.add(rankStuck, stuckRunbook, Action{Kind: ListStuck, Region: r.Region}, "%d more transactions are stuck in %s", more, r.Region)
+		l.add(rankStuck, stuckRunbook, Action{Kind: ListStuck, Region: r.Region}, "%d more transactions are stuck in %s", more, r.Region).about(partStuck, r.Region)
 	}
 }
 

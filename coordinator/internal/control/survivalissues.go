@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/lockstep-tx/lockstep/coordinator/internal/health"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/text"
 	"github.com/lockstep-tx/lockstep/region/failover"
 	"github.com/lockstep-tx/lockstep/region/slot"
 	"github.com/lockstep-tx/lockstep/region/survival"
@@ -26,15 +27,27 @@ func (status *Status) addSurvivalIssues(l *issueList) {
 	}
 	if s.isUnattended() {
 		s.withdrawManualSteps(l)
+		status.addFailedOver(l)
 	}
 	if status.hasAutomaticOperation() {
-		l.add(rankOperation, survivalRunbook, Action{Kind: ShowStatus}, "%s is in progress, and the coordinators drive it", Describe(status.Operation))
+		l.add(rankOperation, survivalRunbook, Action{Kind: ShowStatus}, "%s is in progress, and the coordinators drive it", Describe(status.Operation)).about(partOperation, "")
 	}
 	for _, problem := range s.Problems {
-		l.add(rankOperation, survivalRunbook, Action{Kind: ShowStatus}, "an automatic step has failed, and is retried: %s", problem)
+		l.add(rankOperation, survivalRunbook, Action{Kind: ShowStatus}, "an automatic step has failed, and is retried: %s", problem).about(partRecovery, "")
 	}
 	if !s.Survives {
-		l.add(rankRedundancy, survivalRunbook, Action{Kind: ShowStatus}, "the deployment would not survive the loss of a region: %s", s.Why)
+		l.add(rankRedundancy, survivalRunbook, Action{Kind: ShowStatus}, "the deployment would not survive the loss of a region: %s", s.Why).about(partSurvival, "")
+	}
+}
+
+// addFailedOver names the cause of a failover that no operator has seen.
+func (status *Status) addFailedOver(l *issueList) {
+	impact := health.Impact{Effect: "The other regions serve its accounts. It rejoins automatically once it runs.", Runbook: survivalRunbook}
+	for _, r := range status.Regions {
+		if r.Status == nil && len(r.Refused) == 0 && r.failedOver() {
+			l.addImpact(rankStopped, impact, Action{Kind: CheckRegion, Region: r.Region}, "region %s was failed over, and does not answer: %s",
+				r.Region, text.ShortenCause(text.WithoutJSON(r.Error), 200)).about(health.Region, r.Region)
+		}
 	}
 }
 
@@ -97,10 +110,7 @@ func (status *Status) lastCurrentRegions() (failed []string) {
 
 // addLastCurrent puts the one outage first that only a person can end.
 func (l *issueList) addLastCurrent(failed []string) {
-	others := l[rankStopped]
-	l[rankStopped] = nil
 	impact := health.Impact{Runbook: survivalRunbook, Critical: true,
 		Effect: "While it is down, every payment gets 503. No other region can take over safely."}
-	l.addImpact(rankStopped, impact, Action{Kind: CheckRegion, Region: failed[0]}, "no current region answers; bring %s back", strings.Join(failed, " or "))
-	l[rankStopped] = append(l[rankStopped], others...)
+	l.addImpact(rankDecision, impact, Action{Kind: CheckRegion, Region: failed[0]}, "no current region answers; bring %s back", strings.Join(failed, " or "))
 }

@@ -43,7 +43,7 @@ var Impacts = map[Kind]Impact{
 	Journal:       {"New payments continue at first, but are not replicated. Repeats of older ones get 503, and so do all payments after a coordinator restarts.", "runbooks/alerts.md#store-down", "LockstepStoreDown", true},
 	Kafka:         {"This region's payments are not replicated, so a failover could lose them. By default its coordinators are unready.", "runbooks/alerts.md#kafka-down", "LockstepKafkaDown", true},
 	Participant:   {"Payments that need its accounts in this region fail, and its replicas fall behind.", "runbooks/alerts.md#participant-down", "LockstepParticipantDown", true},
-	Arbiter:       {"Regional payments continue. Global payments, handovers and failovers stop, and coordinators cannot start.", "runbooks/arbiter-lost.md", "LockstepArbiterUnreachable", true},
+	Arbiter:       {"Global payments, handovers and failovers stop, and a restarted coordinator serves nothing. Regional payments continue where coordinators still run, within --max-unreplicated-age.", "runbooks/arbiter-lost.md", "LockstepArbiterUnreachable", true},
 	ArbiterMember: {"Payments continue while a majority runs. Losing another member or a region may make a failover impossible.", "runbooks/alerts.md#arbiter-member-down", "LockstepArbiterMemberDown", false},
 }
 
@@ -63,6 +63,14 @@ type Component struct {
 	HasTimedOut bool `json:"-"`
 	// Overloaded is set for a participant whose probe has timed out while the region's calls were succeeding.
 	Overloaded bool `json:"overloaded,omitempty"`
+	// Degraded means that its probe succeeds, but that its database rejects some of its real work. A failover would not cure that.
+	Degraded bool `json:"degraded,omitempty"`
+	// FenceAhead is set for a participant that has seen epochs which the arbiter has not given out.
+	FenceAhead bool `json:"fence_ahead,omitempty"`
+	// Confined is the address of a participant that a restored deployment may not call.
+	Confined string `json:"confined,omitempty"`
+	// FailingMillis is for how long it is known to have failed, or 0.
+	FailingMillis int64 `json:"failing_ms,omitempty"`
 	Impact
 }
 
@@ -90,6 +98,11 @@ func Dependencies(region string, failing map[string]string) (out []Component) {
 	return out
 }
 
+// NeedsFailover reports whether the component is down in a way that another region need not share.
+func (c Component) NeedsFailover() bool {
+	return !c.Up && !c.Overloaded && !c.Degraded && !c.FenceAhead && c.Confined == ""
+}
+
 // String names the component, as in "participant wallet in east".
 func (c Component) String() string {
 	name := strings.TrimSpace(string(c.Kind) + " " + c.Name)
@@ -98,3 +111,6 @@ func (c Component) String() string {
 	}
 	return name + " in " + c.Region
 }
+
+// WaitingForArbiter is in the answers of a coordinator that cannot finish starting for that reason.
+const WaitingForArbiter = "waiting for the arbiter"

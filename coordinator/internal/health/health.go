@@ -19,6 +19,9 @@ const (
 	timeout       = 3 * time.Second
 )
 
+// ErrStarting means that the first probe has not ended.
+var ErrStarting = errors.New("its coordinator is starting, and has not checked it yet")
+
 // Monitor tracks one dependency. It is safe for concurrent use.
 type Monitor struct {
 	Name  string
@@ -36,11 +39,21 @@ func (m *Monitor) Err(grace time.Duration) error {
 	defer m.mu.Unlock()
 	switch {
 	case !m.worked && m.err == nil:
-		return errors.New("not checked yet")
+		return ErrStarting
 	case m.worked && time.Since(m.failingSince) < grace:
 		return nil
 	}
 	return m.err
+}
+
+// FailingFor returns for how long the probes have failed.
+func (m *Monitor) FailingFor() time.Duration {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.failingSince.IsZero() {
+		return 0
+	}
+	return time.Since(m.failingSince)
 }
 
 // Run probes until ctx ends. It logs failures that last longer than grace, and the recovery from them.

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/region/protocol"
+	"github.com/lockstep-tx/lockstep/region/workhealth"
 )
 
 // ErrNoProbe means that a participant has an older SDK, or none.
@@ -23,6 +24,8 @@ var ErrNoProbe = errors.New("the participant does not serve " + protocol.Health)
 type Health struct {
 	// Clients is nil unless the participant observes its clients.
 	Clients *ClientCounts `json:"clients"`
+	// Database is nil unless its database keeps rejecting branch calls.
+	Database *workhealth.Fault `json:"database"`
 	// CertificateExpiry is zero without a TLS handshake.
 	CertificateExpiry time.Time `json:"-"`
 }

@@ -69,6 +69,8 @@ type Path struct {
 	Error              string `json:"error,omitempty"`
 	// ProbeError is set while the path's probe fails.
 	ProbeError string `json:"probe_error,omitempty"`
+	// FailingMillis is for how long its work or its probe has failed without a recovery. It is 0 without a failure, and in older releases.
+	FailingMillis int64 `json:"failing_ms,omitempty"`
 }
 
 // Problem returns "" if the path works. Failures have ended once none has come for linger, and for three times their usual gap.
@@ -113,6 +115,7 @@ func (p Path) plus(other Path) Path {
 	}
 	p.FirstFailureMillis = max(p.FirstFailureMillis, other.FirstFailureMillis)
 	p.ProbeError = cmp.Or(p.ProbeError, other.ProbeError)
+	p.FailingMillis = max(p.FailingMillis, other.FailingMillis)
 	if p.Kind == Clients { // Both have heard of the same requests.
 		p.Succeeded, p.Failed = max(p.Succeeded, other.Succeeded), max(p.Failed, other.Failed)
 		p.Waiting = max(p.Waiting, other.Waiting)

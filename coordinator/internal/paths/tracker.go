@@ -31,6 +31,10 @@ type tally struct {
 	// probeFailures counts the probes that have failed in a row.
 	probeFailures int
 	probeError    string
+	// probeFailedAt is the time of the first of those.
+	probeFailedAt time.Time
+	// failingSince and failedAt are the first and the last of the latest failures. succeededAt is the last success.
+	failingSince, failedAt, succeededAt time.Time
 }
 
 // second has the outcomes of one Unix second.
@@ -99,8 +103,20 @@ func (t *Tracker) add(key Key, more outcomes, cause string) {
 		p.waited = now
 	}
 	if more.failed > 0 {
-		p.lastError = cause
+		p.noteFailure(cause, now)
 	}
+	if more.succeeded > 0 {
+		p.succeededAt = now
+	}
+}
+
+func (p *tally) noteFailure(cause string, now time.Time) {
+	pause := now.Sub(p.failedAt)
+	if hadRecovered := pause > Window || pause > Linger && p.succeededAt.After(p.failedAt); hadRecovered {
+		p.failingSince = now
+	}
+	p.failedAt = now
+	p.lastError = cause
 }
 
 // Progress summarizes the recent branch calls on a path.
@@ -140,7 +156,9 @@ func (t *Tracker) probed(key Key, err error, final bool) {
 		p.probeFailures, p.probeError = 0, ""
 		return
 	}
-	p.probeFailures++
+	if p.probeFailures++; p.probeFailures == 1 {
+		p.probeFailedAt = p.probed
+	}
 	if p.probeFailures > 1 || final {
 		p.probeError = err.Error()
 	}
@@ -152,6 +170,16 @@ func (t *Tracker) needsProbe(key Key) bool {
 	defer t.mu.Unlock()
 	p := t.paths[key]
 	return p == nil || time.Since(p.used) > ProbeEvery || p.probeFailures > 0
+}
+
+// FailingMillis is Path.FailingMillis for one path.
+func (t *Tracker) FailingMillis(key Key) int64 {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if p := t.paths[key]; p != nil {
+		return p.path(key, time.Now()).FailingMillis
+	}
+	return 0
 }
 
 // hasFailures reports whether a path's last probe has failed, or any of its work in the last Window.
@@ -177,7 +205,7 @@ func (t *Tracker) Paths() []Path {
 }
 
 func (p *tally) path(key Key, now time.Time) Path {
-	shown := func(cause string) string { return text.ShortenCause(access.MaskURLs(cause), 300) }
+	shown := func(cause string) string { return text.ShortenCause(access.MaskURLs(text.WithoutJSON(cause)), 300) }
 	out := Path{Key: key, ProbeError: shown(p.probeError)}
 	for age := windowSeconds - 1; age >= 0; age-- {
 		s := p.seconds[(now.Unix()-age)%windowSeconds]
@@ -196,6 +224,10 @@ func (p *tally) path(key Key, now time.Time) Path {
 	}
 	if out.Failed > 0 {
 		out.Error = shown(p.lastError)
+		out.FailingMillis = max(1, p.failedAt.Sub(p.failingSince).Milliseconds())
+	}
+	if p.probeFailures > 0 {
+		out.FailingMillis = max(1, out.FailingMillis, now.Sub(p.probeFailedAt).Milliseconds())
 	}
 	return out
 }

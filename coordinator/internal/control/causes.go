@@ -1,0 +1,181 @@
+package control
+
+import (
+	"cmp"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/coordinator/internal/health"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/paths"
+)
+
+// This file orders the issues by what depends on what. It is pure.
+
+// Part is what an issue is about. An issue without one neither explains another, nor is explained.
+type Part struct {
+	Kind health.Kind `json:"kind"`
+	// Region is where it is. From is the other end of a link or a path.
+	Region string `json:"region,omitempty"`
+	From   string `json:"from,omitempty"`
+	Name   string `json:"name,omitempty"`
+}
+
+func (p Part) String() string {
+	if p.From != "" {
+		p.Name = strings.TrimSpace(p.Name + " from " + p.From)
+	}
+	return health.Component{Kind: p.Kind, Region: p.Region, Name: p.Name}.String()
+}
+
+// The kinds of parts that are no servers. The values are part of the HTTP API.
+const (
+	partClock        health.Kind = "clock"
+	partArbiterLink  health.Kind = "arbiter link"
+	partLink         health.Kind = "link"
+	partReplication  health.Kind = "replication"
+	partBound        health.Kind = "loss bound"
+	partCalls                    = health.Kind(paths.Calls)
+	partOperation    health.Kind = "operation"
+	partAccounts     health.Kind = "accounts"
+	partPolicy       health.Kind = "at-risk policy"
+	partTransactions             = health.Kind(paths.Transactions)
+	partClients                  = health.Kind(paths.Clients)
+	partReplicas     health.Kind = "replicas"
+	partStuck        health.Kind = "stuck transactions"
+	partRecovery     health.Kind = "recovery"
+	partVerification health.Kind = "verification"
+	partSurvival     health.Kind = "survival"
+)
+
+// layers has each kind after those that it depends on.
+var layers = []health.Kind{
+	health.Arbiter, health.Region, health.Etcd, health.Journal, health.Participant, health.Kafka, partArbiterLink, partLink, partReplication, partBound,
+	partCalls, partOperation, partAccounts, partPolicy, partClock, partTransactions, partClients, partReplicas, partStuck,
+	health.Coordinator, health.ArbiterMember, partRecovery, partVerification, partSurvival,
+}
+
+// explains reports whether one issue can cause another of the same layer or a later one.
+func explains(cause, effect *Issue) bool {
+	c, e := cause.Part, effect.Part
+	is := func(kinds ...health.Kind) bool { return slices.Contains(kinds, c.Kind) }
+	isAtEitherEnd := c.Region == e.Region || c.Region == e.From
+	isOnSameLink := isAtEitherEnd && (c.From == e.Region || c.From == e.From)
+	switch e.Kind {
+	case health.Region, health.Coordinator:
+		return is(health.Arbiter) && strings.Contains(effect.Summary, health.WaitingForArbiter)
+	case health.Journal, health.Participant, health.Kafka: // They may share a server, a disk or a network.
+		return c.Region == e.Region && haveSameError(cause.Summary, effect.Summary)
+	case partArbiterLink:
+		return is(health.Arbiter)
+	case partLink, partReplication:
+		return is(health.Region, health.Etcd, health.Journal) && isAtEitherEnd || is(health.Kafka) && c.Region == e.From ||
+			is(partLink, partReplication) && isOnSameLink || is(health.Arbiter) && e.Kind == partReplication
+	case partBound:
+		return !is(health.Participant)
+	case partCalls:
+		return is(health.Region, health.Participant) && c.Region == e.Region || is(partLink) && isOnSameLink || is(partCalls) && c.Name == e.Name
+	case partAccounts:
+		return is(health.Region, partOperation) || is(health.Participant) && c.Region == e.Region
+	case partReplicas:
+		return is(health.Journal, health.Participant, partCalls) && c.Region == e.Region
+	case partTransactions, partClients: // A payment may need every region.
+		return true
+	case partStuck: // A half-posted transaction needs its own next step, unless a server is to blame.
+		return is(health.Arbiter, health.Region, health.Etcd, health.Participant, partLink)
+	case partRecovery:
+		return is(health.Region, health.Etcd, health.Journal, health.Participant, partLink, partOperation)
+	case partVerification:
+		return !is(health.Coordinator, health.ArbiterMember, partPolicy)
+	case partSurvival:
+		return !is(partTransactions, partClients, partStuck, partVerification, partClock)
+	default:
+		return false
+	}
+}
+
+var addressPattern = regexp.MustCompile(`[\w.-]+:\d{2,5}\b`)
+
+// haveSameError compares the root causes of two summaries. A network error must also name the same address.
+func haveSameError(a, b string) bool {
+	lastClause := func(summary string) string { return summary[strings.LastIndex(summary, ": ")+1:] }
+	addresses := addressPattern.FindAllString(a, -1)
+	isSameAddress := slices.ContainsFunc(addresses, func(address string) bool { return strings.Contains(b, address) })
+	return lastClause(a) == lastClause(b) && (isSameAddress || len(addresses) == 0 || strings.Contains(lastClause(a), "SQLSTATE"))
+}
+
+// mayFailPayments is false for a warning that must not take the blame for a critical issue.
+func (i *Issue) mayFailPayments() bool {
+	return i.Critical || slices.Contains([]health.Kind{partArbiterLink, partLink, partBound, partOperation}, i.Part.Kind)
+}
+
+// restartGrace is for how long a failure is only a warning, because a restart looks the same.
+const restartGrace = 15 * time.Second
+
+// incident is a cause and its consequences.
+type incident []Issue
+
+// arrange returns each cause followed by its consequences. Critical causes come first, and the given order decides otherwise.
+func arrange(issues []Issue) []Issue {
+	incidents := make([]incident, len(issues))
+	roots := rootCauses(issues)
+	for i, root := range roots {
+		if root == i {
+			incidents[i] = slices.Insert(incidents[i], 0, issues[i])
+			continue
+		}
+		consequence := issues[i]
+		consequence.CausedBy = issues[root].Part.String()
+		incidents[root] = append(incidents[root], consequence)
+	}
+	var critical, recent, others []Issue
+	for _, in := range incidents {
+		hasStoppedWork := slices.ContainsFunc(in, func(i Issue) bool { return i.Critical })
+		switch in.setSeverity(); {
+		case !hasStoppedWork:
+			others = append(others, in...)
+		case in[0].Critical:
+			critical = append(critical, in...)
+		default:
+			recent = append(recent, in...)
+		}
+	}
+	return append([]Issue{}, slices.Concat(critical, recent, others)...)
+}
+
+// rootCauses returns the position of each issue's cause, which is its own if no other explains it.
+func rootCauses(issues []Issue) []int {
+	roots := make([]int, len(issues))
+	for i := range roots {
+		roots[i] = i
+	}
+	var earlier []int
+	for _, kind := range layers {
+		for i := range issues {
+			effect := &issues[i]
+			if effect.Part.Kind != kind {
+				continue
+			}
+			isCause := func(c int) bool {
+				return explains(&issues[c], effect) && (issues[c].mayFailPayments() || !effect.Critical)
+			}
+			if at := slices.IndexFunc(earlier, isCause); at >= 0 {
+				roots[i] = roots[earlier[at]]
+			}
+			earlier = append(earlier, i)
+		}
+	}
+	return roots
+}
+
+// setSeverity applies restartGrace, and makes the cause as severe as its worst consequence.
+func (in incident) setSeverity() {
+	for i := range in {
+		age := cmp.Or(in[i].FailingMillis, in[0].FailingMillis)
+		if isRecent := age > 0 && millis(age) < restartGrace; isRecent {
+			in[i].Critical = false
+		}
+		in[0].Critical = in[0].Critical || in[i].Critical
+	}
+}

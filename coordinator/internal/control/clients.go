@@ -1,0 +1,64 @@
+package control
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/lockstep-tx/lockstep/coordinator/internal/paths"
+)
+
+// This file says how many of the clients' requests fail.
+
+// ClientOutcomes counts the requests that a region has taken in the last paths.Window. Failed includes those that stall or must wait.
+type ClientOutcomes struct {
+	Requests int `json:"requests"`
+	Failed   int `json:"failed"`
+	// Failing means that the failures are frequent, and have not ended.
+	Failing bool `json:"failing"`
+}
+
+// clientOutcomes prefers the counts of the services, because many requests fail before a transaction exists.
+func clientOutcomes(all []paths.Path) ClientOutcomes {
+	byKind := map[paths.Kind]ClientOutcomes{}
+	for _, p := range all {
+		sum := byKind[p.Kind]
+		sum.Requests += p.Succeeded + p.Failed + p.Waiting
+		sum.Failed += p.Failed + p.Waiting
+		sum.Failing = sum.Failing || p.Failed > 0 && p.Problem(paths.Linger) != "" || p.Waiting > 0
+		byKind[p.Kind] = sum
+	}
+	clients, transactions := byKind[paths.Clients], byKind[paths.Transactions]
+	if clients.Requests == 0 || transactions.Failing && !clients.Failing {
+		return transactions
+	}
+	return clients
+}
+
+// FailedShare returns the share of requests that fail in the regions that answer.
+func (status *Status) FailedShare() float64 {
+	var failed, requests int
+	for _, r := range status.Regions {
+		failed += r.Clients.Failed
+		requests += r.Clients.Requests
+	}
+	return float64(failed) / float64(max(requests, 1))
+}
+
+// addClients counts each region's requests, and describes them in the first issue.
+func (status *Status) addClients() {
+	var counts []string
+	requests := 0
+	for i := range status.Regions {
+		r := &status.Regions[i]
+		if r.Status == nil {
+			counts = append(counts, r.Region+" unknown")
+			continue
+		}
+		r.Clients = clientOutcomes(r.Status.Paths)
+		requests += r.Clients.Requests
+		counts = append(counts, fmt.Sprintf("%s %d of %d", r.Region, r.Clients.Failed, r.Clients.Requests))
+	}
+	if len(status.Issues) > 0 && requests > 0 {
+		status.Issues[0].Clients = fmt.Sprintf("%.0f%% of the clients' requests were affected in the last %v (%s).", 100*status.FailedShare(), paths.Window, strings.Join(counts, ", "))
+	}
+}
