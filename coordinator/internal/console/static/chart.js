@@ -1,10 +1,10 @@
-// Line charts of up to five minutes.
+// Line charts of the last 15 minutes.
 import { h, svg } from "./dom.js";
-import { duration, number, percent } from "./format.js";
+import { duration, number, sentence, time } from "./format.js";
 
-/** @typedef {{label: string, value: (point: ActivityPoint) => number | null}} Line */
+/** @typedef {{label: string, tone: string, value: (point: ActivityPoint) => number | null}} Line */
 
-const [width, height, left, top, bottom] = [360, 130, 54, 8, 20];
+const [width, height, left, top, bottom] = [540, 130, 54, 8, 20];
 
 /** @param {number} value */
 function roundUp(value) {
@@ -17,41 +17,79 @@ function roundUp(value) {
  * @param {ActivityPoint[]} points
  * @param {Line[]} lines A null value leaves a gap.
  * @param {(value: number) => string} format
- * @param {number} [limit] The top of the scale.
+ * @param {ApiSlotMove[]} moves
  */
-function chart(title, points, lines, format, limit) {
-  const most = limit ?? roundUp(Math.max(...lines.flatMap((line) => points.map((point) => line.value(point) ?? 0))));
+function chart(title, points, lines, format, moves) {
+  const most = roundUp(Math.max(...lines.flatMap((line) => points.map((point) => line.value(point) ?? 0))));
   const x = (/** @type {number} */ i) => left + (i * (width - left - 4)) / (points.length - 1);
   const y = (/** @type {number} */ value) => top + (1 - value / most) * (height - top - bottom);
   const path = (/** @type {Line} */ line) => points.map((point, i) => {
     const [value, before] = [line.value(point), points[i - 1]];
     return value === null ? "" : `${before && line.value(before) !== null ? "L" : "M"}${x(i).toFixed(1)} ${y(value).toFixed(1)}h0`;
   }).join("");
-  const span = duration((points.at(-1)?.at ?? 0) - (points[0]?.at ?? 0));
+  const [first, last] = [points[0]?.at ?? 0, points.at(-1)?.at ?? 1];
+  const span = duration(last - first);
+  const xAt = (/** @type {number} */ at) => x(Math.min(Math.max((at - first) / (last - first), 0), 1) * (points.length - 1));
+  const bands = moves.map((move) => svg("rect", { class: `move ${moveTone(move)}`, x: xAt(move.begun), y: top, width: Math.max(2, xAt(move.ended) - xAt(move.begun)), height: height - top - bottom },
+    svg("title", {}, moveText(move))));
   const latest = lines.map((line) => {
     const value = points.slice(-3).map(line.value).findLast((candidate) => candidate !== null) ?? null;
     return `${line.label} ${value === null ? "–" : format(value)}`.trim();
   });
   return h("figure", { class: "chart" },
-    h("figcaption", {}, h("span", { class: "muted" }, title), h("span", {}, latest.map((text, i) => h("strong", { class: `series${i}` }, text)))),
+    h("figcaption", {}, h("span", { class: "muted" }, title), h("span", {}, latest.map((text, i) => h("strong", { class: lines[i]?.tone }, text)))),
     svg("svg", { viewBox: `0 0 ${width} ${height}`, role: "img", "aria-label": `${title} in the last ${span}. Now: ${latest.join(", ")}` },
       [0, most / 2, most].map((value) => [
         svg("line", { x1: left, x2: width, y1: y(value), y2: y(value), class: "grid" }),
         svg("text", { x: left - 6, y: y(value) + 4, "text-anchor": "end" }, format(value))]),
       svg("text", { x: left, y: height - 3 }, `${span} ago`), svg("text", { x: width, y: height - 3, "text-anchor": "end" }, "now"),
-      lines.map((line, i) => svg("path", { d: path(line), class: `line series${i}` }))));
+      bands, lines.map((line) => svg("path", { d: path(line), class: `line ${line.tone}` }))));
 }
 
 /**
- * The charts start at the first traffic, but cover at least 16 points.
- * @param {ActivityPoint[]} all
- * @param {string} unit
+ * @param {keyof ActivityPoint} key
+ * @returns {Line["value"]}
  */
-export function activityCharts(all, unit) {
-  const points = all.slice(Math.max(0, Math.min(all.findIndex((point) => point.per_second > 0), all.length - 16)));
-  const ifBusy = (/** @type {keyof ActivityPoint} */ key) => (/** @type {ActivityPoint} */ point) => (point.per_second ? point[key] : null);
+const ifBusy = (key) => (point) => (point.per_second ? point[key] : null);
+
+/** @type {Line[]} */
+const latency = [{ label: "p50", tone: "info", value: ifBusy("p50_ms") }, { label: "p99", tone: "warn", value: ifBusy("p99_ms") }];
+
+/**
+ * @param {ActivityPoint[]} points
+ * @param {ApiSlotMove[]} moves
+ */
+export function transactionCharts(points, moves) {
   return h("div", { class: "charts" },
-    chart(`${unit} per second`, points, [{ label: "", value: (point) => point.per_second }], number),
-    chart("Success rate", points, [{ label: "", value: ifBusy("success") }], percent, 1),
-    chart("Latency", points, [{ label: "p50", value: ifBusy("p50_ms") }, { label: "p99", value: ifBusy("p99_ms") }], duration));
+    chart("Per second", points, [
+      { label: "aborted", tone: "plain", value: (point) => point.per_second * Math.max(0, 1 - point.success - point.failure) },
+      { label: "failed", tone: "bad", value: (point) => point.per_second * point.failure },
+      { label: "committed", tone: "good", value: (point) => point.per_second * point.success },
+    ], number, moves),
+    chart("Latency", points, latency, duration, moves));
+}
+
+/**
+ * @param {ActivityPoint[]} points
+ * @param {ApiSlotMove[]} moves
+ */
+export function callCharts(points, moves) {
+  return h("div", { class: "charts" },
+    chart("Calls per second", points, [
+      { label: "refused or failed", tone: "bad", value: (point) => point.per_second * (1 - point.success) },
+      { label: "done", tone: "good", value: (point) => point.per_second * point.success },
+    ], number, moves),
+    chart("Latency", points, latency, duration, moves));
+}
+
+/** @param {ApiSlotMove} move */
+const moveTone = (move) => (move.kind === "failover" ? "bad" : "info");
+
+/** @param {ApiSlotMove} move */
+const moveText = (move) => `${sentence(move.kind)} from ${move.from} to ${move.to}`;
+
+/** @param {ApiSlotMove[]} moves */
+export function moveLegend(moves) {
+  return moves.length > 0 && h("p", { class: "legend muted" }, moves.map((move) =>
+    h("span", {}, h("i", { class: `move ${moveTone(move)}` }), `${moveText(move)} at `, time(move.begun, { timeStyle: "medium" }))));
 }

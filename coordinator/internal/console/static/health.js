@@ -1,18 +1,19 @@
 // The state of each region's components and of the arbiter.
 import { h } from "./dom.js";
-import { number } from "./format.js";
+import { number, percent } from "./format.js";
 import { badge, table } from "./widgets.js";
 
 /** @param {HealthComponent} c */
 export const componentBadge = (c) => badge(`${[c.kind, c.name].filter(Boolean).join(" ")}: ${c.up ? "up" : "down"}`, c.up ? "good" : c.critical ? "bad" : "warn");
 
 /**
- * A region is up only if all of its components are.
+ * A region is up only if its clients succeed and all of its components are up.
  * @param {ApiRegion} region
  * @returns {{label: string, tone: "good" | "warn" | "bad"}}
  */
-export function regionHealth({ state, status, components }) {
+export function regionHealth({ state, status, components, clients }) {
   if (!status) return { label: state, tone: "bad" };
+  if (clients?.failing) return { label: `${percent(Math.round((100 * clients.failed) / clients.requests) / 100)} fail`, tone: "bad" };
   const down = (components ?? []).filter((c) => !c.up);
   if (down.some((c) => c.critical)) return { label: "failing", tone: "bad" };
   return { label: state, tone: down.length ? "warn" : "good" };

@@ -1,5 +1,5 @@
 import { get, link, query } from "./api.js";
-import { activityCharts } from "./chart.js";
+import { callCharts, moveLegend, transactionCharts } from "./chart.js";
 import { h } from "./dom.js";
 import { ago, count, duration, number, percent, sentence } from "./format.js";
 import { field, select } from "./forms.js";
@@ -44,17 +44,6 @@ async function troubledTransactions(context, regions) {
 }
 
 /**
- * Folds the cause of a long summary away, except for the first three issues. The others are usually their effects.
- * @param {string} text
- * @param {number} position
- */
-function summary(text, position) {
-  const cause = text.indexOf(": ");
-  if (position < 3 || text.length < 120 || cause < 0) return h("span", {}, withGidLink(text));
-  return h("details", {}, h("summary", {}, `${text.slice(0, cause)}: …`), withGidLink(text.slice(cause + 2)));
-}
-
-/**
  * A failed call's response is not part of the status, but the page of its transaction has it.
  * @param {string} text
  */
@@ -70,10 +59,26 @@ function withGidLink(text) {
  */
 function attention(issues, troubled, allClear) {
   if (!issues.length && !troubled.length) return notice("good", h("span", {}, h("strong", {}, "Nothing needs action. "), allClear));
+  const lists = troubled.map((item) => [h("span", {}, item.text), h("a", { href: item.href }, "List them"), manual(item.runbook)]);
+  const foldsLists = issues[0]?.critical === true;
   return h("section", { class: "stack tight", "aria-label": "Needs action" },
-    issues.map((issue, position) => notice(issue.critical ? "bad" : "warn", h("span", {}, summary(sentence(issue.summary), position), issue.effect && h("strong", { class: "effect" }, issue.effect)),
-      actionLink(issue.action), manual(issue.runbook))),
-    troubled.map((item) => notice("warn", h("span", {}, item.text), h("a", { href: item.href }, "List them"), manual(item.runbook))));
+    issues.map((issue, i) => !issue.caused_by && incident(issue, issues.slice(i + 1), i === 0 && foldsLists ? lists : [])),
+    !foldsLists && lists.map((list) => notice("warn", list)));
+}
+
+/**
+ * Shows a cause, with its consequences folded below it.
+ * @param {ApiIssue} cause
+ * @param {ApiIssue[]} later The issues that follow it.
+ * @param {Node[][]} more Further consequences.
+ */
+function incident(cause, later, more) {
+  const end = later.findIndex((issue) => !issue.caused_by);
+  const consequences = [...later.slice(0, end < 0 ? later.length : end).map((issue) => [withGidLink(sentence(issue.summary)), actionLink(issue.action)]), ...more];
+  return notice(cause.critical ? "bad" : "warn",
+    h("span", {}, h("strong", {}, withGidLink(sentence(cause.summary))), [cause.clients, cause.effect].map((text) => text && h("span", { class: "effect" }, text))),
+    actionLink(cause.action), manual(cause.runbook),
+    consequences.length > 0 && h("details", { class: "consequences" }, h("summary", {}, count(consequences.length, "consequence")), h("ul", {}, consequences.map((item) => h("li", {}, item)))));
 }
 
 /** @param {ApiRegion[]} regions */
@@ -140,12 +145,16 @@ function traffic(context, clients) {
   const region = select("region", [["", "All regions"], ...context.regions], "");
   const charts = live(context.signal, () => get("activity" + query({ region: region.value }), context.signal), (/** @type {ApiActivity} */ activity) => {
     const participants = Object.entries(activity.participants ?? {});
+    const moves = activity.moves ?? [];
+    const regions = Object.entries(activity.regions ?? { [context.info.region]: activity.transactions });
     return [
       activity.missing && h("p", { class: "muted" }, `Traffic of unreachable coordinators in ${activity.missing.join(", ")} is missing.`),
-      activityCharts(activity.transactions ?? [], "Transactions"),
+      activity.moves_error && h("p", { class: "muted" }, `Failovers and handovers are not marked: ${activity.moves_error}`),
+      moveLegend(moves),
+      h("div", { class: "stack tight" }, regions.map(([name, points]) => [h("h3", {}, `Transactions in ${name}`), transactionCharts(points ?? [], moves)])),
       h("h3", {}, "Calls by participant"),
-      participants.length ? h("div", {}, participants.map(([name, points], i) => h("details", { open: i === 0 }, h("summary", {}, name), activityCharts(points ?? [], "Calls"))))
-        : empty("No participant was called in the last five minutes."),
+      participants.length ? h("div", {}, participants.map(([name, points], i) => h("details", { open: i === 0 }, h("summary", {}, name), callCharts(points ?? [], moves))))
+        : empty("No participant was called in the last 15 minutes."),
     ];
   }, 2000);
   region.addEventListener("change", charts.reload);
