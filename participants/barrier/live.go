@@ -116,7 +116,7 @@ func (b *Barrier) LastReleases(ctx context.Context, slots []int) (found []histor
 
 // HomesLive is Homes for evidence without the rows of ended branches. They remain in the barrier's table.
 func (b *Barrier) HomesLive(ctx context.Context, homes []Home, take TakeLiveFunc) error {
-	const atOnce = 32 // Each transaction waits for the running batch of calls.
+	const atOnce = 256 // Each transaction waits for the running batch of calls, which takes seconds while a region applies its backlog.
 	return b.homes(ctx, homes, atOnce, b.onlyLive(ctx, take))
 }
 
