@@ -16,7 +16,7 @@ func (b *Barrier) ResetHomes(ctx context.Context, homes []storecheck.Home, take 
 	if takeLive != nil {
 		letGo = b.onlyLive(ctx, takeLive)
 	}
-	const atOnce = 64
+	const atOnce = 256 // Each transaction waits for the running batch of calls.
 	for some := range slices.Chunk(homes, atOnce) {
 		slots := make([]int, len(some))
 		for i, h := range some {

@@ -77,6 +77,16 @@ func newCountedSite(t *testing.T, users ...string) (*batchSite, *statementCounte
 	return s, statements
 }
 
+func TestCountingASmallDatabaseTakesFewStatements(t *testing.T) {
+	t.Parallel()
+	s, statements := newCountedSite(t, "ann", "bob")
+	statements.Store(0)
+	s.enable()
+	if got := statements.Load(); got > barrier.SlotCount/4 {
+		t.Errorf("%d statements for two accounts", got)
+	}
+}
+
 func TestCancelsWithoutATryShareTheirReads(t *testing.T) {
 	t.Parallel()
 	s, statements := newCountedSite(t, "hot")

@@ -1,6 +1,7 @@
 package replicated
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"fmt"
@@ -23,8 +24,10 @@ import (
 const (
 	// digestModulus keeps the sum of two digests within a SQL bigint.
 	digestModulus = 1 << 62
-	// enableFor bounds the time that one request spends on counting, apart from its last slot.
+	// enableFor bounds the time that one request spends on counting, apart from its last statement.
 	enableFor = time.Second
+	// A statement that has read fewer than fewRecords is followed by one for twice as many slots.
+	fewRecords = 1000
 )
 
 type slotDigest struct {
@@ -150,22 +153,23 @@ func (s *store) count(ctx context.Context, slots []int, visit func(id string, te
 		if before, err = s.readDigests(ctx, tx, slots); err != nil {
 			return err
 		}
-		some, err := selectIDs(ctx, tx, s.dialect.Q("SELECT id FROM lockstep_account WHERE participant = ? LIMIT 1"), s.name)
-		if err != nil {
-			return fmt.Errorf("look for an account: %w", err)
-		}
-		for _, slot := range slots {
-			corrections[slot] = slotDigest{settled: -before[slot].settled, held: -before[slot].held, counts: 1}
-			if len(some) == 0 {
-				continue
+		for left, atOnce := slots, 1; len(left) > 0; {
+			some, accounts := left[:min(atOnce, len(left))], 0
+			left = left[len(some):]
+			for _, slot := range some {
+				corrections[slot] = slotDigest{settled: -before[slot].settled, held: -before[slot].held, counts: 1}
 			}
-			err := s.eachRecord(ctx, tx, slot, "", func(id string, stored storedRecord) {
+			err := s.eachRecordIn(ctx, tx, some, func(slot int, id string, stored storedRecord) {
 				term := s.storedTerm(id, stored)
 				corrections.add(slot, term, stored.Pending)
 				visit(id, term)
+				accounts++
 			})
 			if err != nil || time.Since(began) > enableFor {
 				return err
+			}
+			if accounts < fewRecords {
+				atOnce *= 2
 			}
 		}
 		return nil
@@ -189,4 +193,21 @@ func (s *store) count(ctx context.Context, slots []int, visit func(id string, te
 		}
 		return s.changeDigests(ctx, tx, undo)
 	})
+}
+
+// eachRecordIn is eachRecord for several slots, without locks.
+func (s *store) eachRecordIn(ctx context.Context, tx *sql.Tx, slots []int, visit func(slot int, id string, stored storedRecord)) error {
+	query := "SELECT id, slot, record, checksum FROM lockstep_account WHERE " + s.ownRows() + " AND slot " + bulk.Keys
+	err := bulk.Select(ctx, tx, s.records, query, []any{s.name}, slotKeys(slots), func(rows *sql.Rows) error {
+		var slot int
+		id, stored, err := s.scanRecord(rows)
+		if err = cmp.Or(err, rows.Scan(new(any), &slot, new(any), new(any))); err == nil {
+			visit(slot, id, stored)
+		}
+		return err
+	})
+	if err != nil {
+		return fmt.Errorf("read the records of %d slots: %w", len(slots), err)
+	}
+	return nil
 }
