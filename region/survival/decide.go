@@ -356,6 +356,9 @@ func (a Action) Interrupts(running Action) bool {
 func (v *View) Outdates(running Action) bool {
 	watcher := watcherOf(v.region(v.Self))
 	isCutOff := max(v.region(v.Self).CutOff[running.Region], v.region(running.Region).CutOff[v.Self]) >= CutOffFor
+	// A region that has stood in for a slow leader gives way. Two recoveries would each cancel the other's seed.
+	leader := slices.IndexFunc(v.Regions, v.canAct)
+	isOutranked := leader >= 0 && leader < v.index(v.Self)
 	return watcher != "" && watcher != v.Member || v.Roster.IsOut(v.Self) && running.Kind != Promote ||
-		running.Kind == Recover && (v.Roster.Regions[running.Region].State == Current || isCutOff)
+		running.Kind == Recover && (v.Roster.Regions[running.Region].State == Current || isCutOff || isOutranked)
 }

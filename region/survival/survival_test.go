@@ -221,6 +221,17 @@ func TestARecoveryEndsWhenItsLinkFailsAgain(t *testing.T) {
 	}
 }
 
+func TestAStandInsRecoveryEndsWhenTheLeaderWorksAgain(t *testing.T) {
+	for leadersStore, ends := range map[string]bool{"journal": false, "": true} {
+		v := healthyView()
+		v.Self, v.Member = names[1], names[1]
+		v.Regions[0].Reports[0].FailingStore = leadersStore
+		if got := v.Outdates(Action{Kind: Recover, Region: "third"}); got != ends {
+			t.Errorf("while %q fails at the leader, Outdates is %t", leadersStore, got)
+		}
+	}
+}
+
 func TestABlockedPortIsALinkFaultOnlyIfItsRegionIsHealthy(t *testing.T) {
 	for west, want := range map[*Report]time.Duration{{}: time.Second, {FailingService: "wallet"}: 0, {Blocked: []string{"west"}}: 0, {Draining: true}: 0} {
 		west.Region, west.Member = "west", "w"

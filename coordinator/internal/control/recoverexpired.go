@@ -49,6 +49,8 @@ func (r *RecoveryRun) awaitSeed(ctx context.Context, isNeeded bool) error {
 		case state.Step != "":
 			hasRun = true
 			return "seeding: " + text.Escape(state.Step), nil
+		case hasRun && !state.Seeded:
+			return "", fail(Incomplete, Action{Kind: ShowStatus}, "the seed of region %s was interrupted", r.req.Region)
 		case hasRun:
 			if status := r.s.region(ctx, r.req.Region).Status; status == nil || status.NotKept != "" {
 				return "waiting for replication to continue after the seed", nil

@@ -19,6 +19,8 @@ type Progress struct {
 	Leads   bool   `json:"leads"`
 	Step    string `json:"step,omitempty"`
 	Failure string `json:"failure,omitempty"`
+	// Seeded means that this process's last seed has succeeded. Another caller may have received a failure.
+	Seeded bool `json:"seeded,omitempty"`
 }
 
 // Service seeds its own region, and is a source for the others. Set the exported fields, and then call Run.
@@ -37,6 +39,7 @@ type Service struct {
 	life                  context.Context
 	cancel                context.CancelFunc
 	source, step, failure string
+	isSeeded              bool
 }
 
 // Run permits seeds until ctx ends.
@@ -67,6 +70,7 @@ func (s *Service) advance(ctx context.Context, source string, isNeeded bool) (Pr
 	if p != (Progress{Leads: true}) {
 		return p, nil
 	}
+	p.Seeded = s.isSeeded
 	if s.life == nil {
 		return p, errors.New("the coordinator is starting or stopping")
 	}
@@ -85,7 +89,7 @@ func (s *Service) advance(ctx context.Context, source string, isNeeded bool) (Pr
 		} else {
 			s.Log.Info("this region is seeded", "source", source)
 		}
-		s.locked(func() { s.step, s.failure = "", failure })
+		s.locked(func() { s.step, s.failure, s.isSeeded = "", failure, failure == "" })
 	})
 	return p, nil
 }
