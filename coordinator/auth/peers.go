@@ -15,6 +15,8 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
+
+	"github.com/lockstep-tx/lockstep/coordinator/internal/dial"
 )
 
 // nameOf returns a certificate's CommonName, or else its first URI, or else its first DNS name.
@@ -62,8 +64,7 @@ func (c *Certificates) DialPeer(ctx context.Context, network, address string) (n
 	if err != nil {
 		return nil, err
 	}
-	dialer := tls.Dialer{NetDialer: &net.Dialer{Timeout: 10 * time.Second}, Config: c.peerAt(host)}
-	return dialer.DialContext(ctx, network, address)
+	return dial.Dialer{Timeout: 10 * time.Second}.DialTLS(ctx, network, address, c.peerAt(host))
 }
 
 func (c *Certificates) peerAt(host string) *tls.Config {

@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 	"syscall"
+
+	"github.com/lockstep-tx/lockstep/coordinator/internal/dial"
 )
 
 // Allow says which addresses branches may be called at. Without patterns all but link-local and cloud metadata
@@ -161,7 +163,7 @@ func (a *Allow) dialer(d net.Dialer) dialFunc {
 			}
 			return nil
 		}
-		return d.DialContext(ctx, network, addr)
+		return dial.Dialer(d).DialContext(ctx, network, addr)
 	}
 }
 

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/dial"
 	"github.com/lockstep-tx/lockstep/participants/branch/batchpb"
 	"github.com/lockstep-tx/lockstep/region/storecheck"
 )
@@ -41,7 +42,7 @@ func (v *Invoker) newTransport(r route) (*http.Transport, error) {
 		},
 	}
 	if r.proxied { // The operator chose the proxy. send checks the destination.
-		t.Proxy, t.DialContext = v.cfg.Proxy, dialer.DialContext
+		t.Proxy, t.DialContext = v.cfg.Proxy, dial.Dialer(dialer).DialContext
 	}
 	return t, nil
 }
