@@ -80,7 +80,11 @@ func (d *database) withCopy(ctx context.Context, major int, use func(address str
 	if tablespaces > 0 { // pg_basebackup would write them to their original paths.
 		return errors.New("the server has tablespaces")
 	}
-	dir, err := os.MkdirTemp("", "lockstep-copy-")
+	parent, err := d.roomForCopy(ctx)
+	if err != nil {
+		return err
+	}
+	dir, err := os.MkdirTemp(parent, "lockstep-copy-")
 	if err != nil {
 		return fmt.Errorf("create a directory for the copy: %w", err)
 	}
