@@ -104,6 +104,22 @@ func TestTheChartDerivesNamesAndGracePeriods(t *testing.T) {
 		`{"name":"proxy","restartPolicy":"Always"}`, "init, --once,")
 }
 
+func TestTheChartGivesTheBackupsCopyAVolume(t *testing.T) {
+	with := func(values string) string {
+		manifests, err := render(t, "east", "backup.enabled=true", "backup.repository=tools", "backup.location=s3://backups", values)
+		must(t, err)
+		return manifests
+	}
+	contains(t, with("backup.copyStorage.size=300Gi,backup.copyStorage.className=encrypted"), `{storage: "300Gi"}`, `storageClassName: "encrypted"`,
+		"{name: copy, mountPath: /copy}", "{name: LOCKSTEP_BACKUP_COPY_DIR, value: /copy}")
+	// An upgrade with --reuse-values may have no copyStorage. The arbiter's job never needs the volume.
+	for values, want := range map[string]int{"backup.copyStorage=null": 1, "backup.postgresMethod=copy": 1, "backup.postgresMethod=direct": 0} {
+		if got := strings.Count(with(values), "ephemeral:"); got != want {
+			t.Errorf("%s: %d volumes, want %d", values, got, want)
+		}
+	}
+}
+
 func TestTheChartNamesInvalidValues(t *testing.T) {
 	for value, want := range map[string]string{
 		"payments.databaseSecret=": "set payments.databaseSecret", "payments.dbConnections=2": "dbConnections", "payments.public.enabled=true": "payments.public.tlsSecret",

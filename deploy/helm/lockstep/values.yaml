@@ -59,9 +59,14 @@ backup:
   keysetSecret: ""
   # A Secret with a direct url, if journal.existingSecret leads to a pooler.
   journalSecret: ""
-  # copy dumps a physical copy, which does not slow payments down. It needs a user with REPLICATION, and room in /tmp for the server's data.
+  # copy dumps a physical copy, which does not slow payments down. It needs a user with REPLICATION, and room in copyStorage.
   # direct runs pg_dump on the server. auto is copy, and falls back to direct with a warning.
   postgresMethod: auto
+  # The volume that each run gets for the copy, unless postgresMethod is direct. Give it 1.5 times the size of the largest server.
+  # keysetSecret does not encrypt the copy, so choose a class that encrypts. "" is the cluster's default class.
+  copyStorage:
+    size: 20Gi
+    className: ""
   # For lockstep backup create region.
   extraArgs: []
   resources:

@@ -5,7 +5,9 @@
 {{- $image := mergeOverwrite (deepCopy .Values.image) (dict "repository" (required "set backup.repository" $backup.repository)) }}
 {{- $jobs := dict "region" "--config=/etc/lockstep/config/lockstep.yaml" }}
 {{- if .Values.regions }}{{ $_ := set $jobs "arbiter" "--context=/etc/lockstep/config/regions.yaml" }}{{ end }}
+{{- $method := $backup.postgresMethod | default "auto" }}
 {{- range $kind, $settings := $jobs }}
+{{- $copies := and (eq $kind "region") (ne $method "direct") }}
 ---
 apiVersion: batch/v1
 kind: CronJob
@@ -15,6 +17,10 @@ metadata:
 spec:
   schedule: {{ quote $backup.schedule }}
   concurrencyPolicy: Forbid
+  {{- if $copies }}
+  # A finished pod keeps its volume until its Job is deleted.
+  successfulJobsHistoryLimit: 1
+  {{- end }}
   jobTemplate:
     spec:
       backoffLimit: 2
@@ -25,6 +31,19 @@ spec:
         spec:
           {{- include "lockstep.pod" $ | nindent 10 }}
           {{- include "lockstep.volumes" $ | nindent 10 }}
+            {{- if $copies }}
+            {{- /* Not an emptyDir: its sizeLimit does not show as free space, and the kubelet enforces it by eviction. */}}
+            - name: copy
+              ephemeral:
+                volumeClaimTemplate:
+                  spec:
+                    accessModes: [ReadWriteOnce]
+                    {{- with ($backup.copyStorage).className }}
+                    storageClassName: {{ quote . }}
+                    {{- end }}
+                    resources:
+                      requests: {storage: {{ ($backup.copyStorage).size | default "20Gi" | quote }}}
+            {{- end }}
             {{- with $backup.existingClaim }}
             - {name: backups, persistentVolumeClaim: {claimName: {{ . }}}}
             {{- end }}
@@ -40,6 +59,9 @@ spec:
             - name: backup
               {{- include "lockstep.container" (dict "Values" (dict "image" $image)) | nindent 14 }}
               {{- include "lockstep.mounts" $ | nindent 14 }}
+                {{- if $copies }}
+                - {name: copy, mountPath: /copy}
+                {{- end }}
                 {{- if $backup.existingClaim }}
                 - {name: backups, mountPath: /backups}
                 {{- end }}
@@ -57,13 +79,16 @@ spec:
                 - --backup-keyset=/etc/lockstep/backup/keyset.json
                 {{- end }}
                 {{- if eq $kind "region" }}
-                - --postgres-method={{ $backup.postgresMethod | default "auto" }}
+                - --postgres-method={{ $method }}
                 {{- end }}
                 {{- range ternary $backup.extraArgs list (eq $kind "region") }}
                 - {{ quote . }}
                 {{- end }}
               env:
                 - {name: LOCKSTEP_JOURNAL_URL, valueFrom: {secretKeyRef: {name: {{ $backup.journalSecret | default $.Values.journal.existingSecret }}, key: url}}}
+                {{- if $copies }}
+                - {name: LOCKSTEP_BACKUP_COPY_DIR, value: /copy}
+                {{- end }}
                 {{- range $.Values.coordinator.env }}
                 - {{ toJson . }}
                 {{- end }}
