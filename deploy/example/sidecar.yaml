@@ -1,5 +1,6 @@
 # Your application with its sidecar, in one region. See docs/sidecar.md.
 # The Secret points-tls has tls.crt, tls.key and ca.crt. The Secret points has the keys db and token.
+# The certificate must have the names of both Services.
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -85,11 +86,24 @@ spec:
         - {name: tls, secret: {secretName: points-tls}}
         - {name: secrets, secret: {secretName: points}}
 ---
+# Your clients open and read accounts at this name.
 apiVersion: v1
 kind: Service
 metadata:
   name: points
 spec:
+  selector: {app: points}
+  ports:
+    - {name: sidecar, port: 36820}
+---
+# Register this name. A pod is unready while its application is down, but coordinators still need its sidecar.
+apiVersion: v1
+kind: Service
+metadata:
+  name: points-pods
+spec:
+  clusterIP: None
+  publishNotReadyAddresses: true
   selector: {app: points}
   ports:
     - {name: sidecar, port: 36820}
