@@ -266,6 +266,15 @@ groups:
         annotations:
           summary: A process of the payment service cannot be scraped.
           runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/alerts.md#payment-service-down
+      # absent() would miss the loss of one region's targets, and would fire where the service is not deployed.
+      # If you run the service with another --participant, put that name here.
+      - alert: LockstepPaymentServiceNotScraped
+        expr: count by (region) (lockstep_participant_up{participant="payments"}) unless on (region) up{job="lockstep-payments"}
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: A region has the payment service, but Prometheus has no target for it.
+          runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/alerts.md#payment-service-down
       - alert: LockstepPaymentsFailing
         expr: sum by (region, method) (rate(lockstep_payment_requests_total{outcome="unavailable"}[2m])) / sum by (region, method) (rate(lockstep_payment_requests_total[2m])) > 0.1
         for: 2m

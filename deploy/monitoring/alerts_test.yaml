@@ -406,6 +406,24 @@ tests:
             exp_annotations:
               summary: The at-risk policy refuses debits of failed-over accounts.
               runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/region-lost.md#the-at-risk-policy
+  # West's targets leave discovery. North has no payment service.
+  - interval: 1m
+    input_series:
+      - {series: 'lockstep_participant_up{participant="payments",region="east"}', values: 1+0x61}
+      - {series: 'lockstep_participant_up{participant="payments",region="west"}', values: 1+0x30 0+0x30}
+      - {series: 'lockstep_participant_up{participant="points",region="north"}', values: 1+0x61}
+      - {series: 'up{job="lockstep-payments",region="east"}', values: 1+0x61}
+      - {series: 'up{job="lockstep-payments",region="west"}', values: 1+0x30 stale}
+    alert_rule_test:
+      - {alertname: LockstepPaymentServiceNotScraped, eval_time: 30m, exp_alerts: []}
+      - {alertname: LockstepPaymentServiceDown, eval_time: 50m, exp_alerts: []}
+      - alertname: LockstepPaymentServiceNotScraped
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: {severity: critical, region: west}
+            exp_annotations:
+              summary: A region has the payment service, but Prometheus has no target for it.
+              runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/alerts.md#payment-service-down
   - interval: 1m
     input_series:
       - {series: 'up{job="lockstep-payments"}', values: 1+0x30 0+0x30}
