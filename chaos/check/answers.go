@@ -1,6 +1,8 @@
 package check
 
 import (
+	"time"
+
 	"github.com/lockstep-tx/lockstep/chaos/history"
 )
 
@@ -23,6 +25,13 @@ type Answer struct {
 	Value    history.Value `json:"value,omitempty"`
 	Rejected bool          `json:"rejected,omitempty"`
 	Error    string        `json:"error,omitempty"`
+	Sent     time.Time     `json:"sent,omitzero"`
+	Took     time.Duration `json:"took_ns,omitempty"`
+	// FromHome and ToHome owned the slots of the buyer and the merchant when the attempt was sent. An unused account has none.
+	FromHome string `json:"from_home,omitempty"`
+	ToHome   string `json:"to_home,omitempty"`
+	// Measured means that the attempt counts for the scenario's availability.
+	Measured bool `json:"measured,omitempty"`
 }
 
 // Retries is the evidence of clients that repeat each request until they have its outcome.

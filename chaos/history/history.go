@@ -77,6 +77,9 @@ type Op struct {
 	Outcome Outcome `json:"outcome"`
 	Value   Value   `json:"value,omitempty"`
 	Error   string  `json:"error,omitempty"`
+	// FromHome and ToHome are as in check.Answer. Only clients that repeat their requests set them.
+	FromHome string `json:"from_home,omitempty"`
+	ToHome   string `json:"to_home,omitempty"`
 }
 
 // Everlasting says that a client was told the decision of a transaction with global durability: no region that is lost may take it along.

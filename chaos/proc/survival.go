@@ -72,15 +72,18 @@ func askMember(ctx context.Context, member *Node, ask func(context.Context, *cli
 	return nil
 }
 
-// pollSurvival asks the first member of the arbiter that runs.
-func (d *Deployment) pollSurvival(ctx context.Context, poll *arbiter.OwnersPoll) (Survival, error) {
-	s := Survival{Active: map[string]int{}}
+// AskArbiter asks the first member of the arbiter that runs. It gives ask three seconds.
+func (d *Deployment) AskArbiter(ctx context.Context, ask func(context.Context, *arbiter.Arbiter) error) error {
 	i := slices.IndexFunc(d.Arbiter, (*Node).Runs)
 	if i < 0 {
-		return s, errors.New("no member of the arbiter runs")
+		return errors.New("no member of the arbiter runs")
 	}
-	err := askMember(ctx, d.Arbiter[i], func(ctx context.Context, client *clientv3.Client) (err error) {
-		a := arbiter.New(client, nil)
+	return askMember(ctx, d.Arbiter[i], func(ctx context.Context, client *clientv3.Client) error { return ask(ctx, arbiter.New(client, nil)) })
+}
+
+func (d *Deployment) pollSurvival(ctx context.Context, poll *arbiter.OwnersPoll) (Survival, error) {
+	s := Survival{Active: map[string]int{}}
+	err := d.AskArbiter(ctx, func(ctx context.Context, a *arbiter.Arbiter) (err error) {
 		if s.Roster, _, err = a.Roster(ctx); err != nil {
 			return err
 		}

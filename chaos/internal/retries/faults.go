@@ -29,6 +29,10 @@ var ErrNoEffect = errors.New("no proven effect")
 
 // inject starts a fault, waits for its effect, plays the faults that it contains, and heals it. After an error nothing is healed.
 func (p *player) inject(ctx context.Context, f Fault) error {
+	return p.recorder.During(f.label(), func() error { return p.injectByKind(ctx, f) })
+}
+
+func (p *player) injectByKind(ctx context.Context, f Fault) error {
 	region := p.region(f.Region)
 	switch f.Kind {
 	case partition:
@@ -165,6 +169,7 @@ func (p *player) cut(ctx context.Context, f Fault, links []*netproxy.Link) error
 	}
 	var before int64
 	cut := func() (err error) {
+		p.recorder.Inject(f.label())
 		before = dropped()
 		for _, k := range links {
 			err = errors.Join(err, k.Cut(netproxy.Drop))
@@ -177,6 +182,7 @@ func (p *player) cut(ctx context.Context, f Fault, links []*netproxy.Link) error
 			for _, k := range links {
 				k.Heal()
 			}
+			p.recorder.Heal(f.label())
 			return err
 		})
 	}

@@ -27,7 +27,7 @@ func (r *run) incident(ctx context.Context) error {
 		return err
 	}
 	if r.HandoverSteps {
-		return r.interruptHandovers(ctx)
+		return r.recorder.During("interrupted handovers", func() error { return r.interruptHandovers(ctx) })
 	}
 	if err := r.handOver(ctx); err != nil {
 		return err
@@ -35,6 +35,10 @@ func (r *run) incident(ctx context.Context) error {
 	if err := r.drained(ctx); err != nil {
 		return err
 	}
+	return r.recorder.During("loss of east", func() error { return r.loseEast(ctx) })
+}
+
+func (r *run) loseEast(ctx context.Context) error {
 	r.d.Regions[east].Broker.Kill() // from here on, east replicates nothing
 	if err := r.outcomes(ctx, "before the failure", r.newOrders(), east); err != nil {
 		return err
@@ -90,12 +94,14 @@ func (r *run) eastNodes() []*proc.Node {
 }
 
 func (r *run) killEast() {
+	r.recorder.Step("east killed")
 	for _, node := range slices.Backward(r.eastNodes()) {
 		node.Kill()
 	}
 }
 
 func (r *run) startEast(ctx context.Context) error {
+	r.recorder.Step("east restarts")
 	for _, node := range r.eastNodes() {
 		if err := node.Start(ctx); err != nil {
 			return err

@@ -21,6 +21,8 @@ func (p *player) driftUnderLoad(ctx context.Context, region string) error {
 	if err != nil {
 		return err
 	}
+	label := "altered rows in " + region
+	p.recorder.Inject(label)
 	all, err := planted.AlterRecent(ctx, p.region(region), verified, "")
 	if err != nil {
 		return err
@@ -29,7 +31,11 @@ func (p *player) driftUnderLoad(ctx context.Context, region string) error {
 	if err := p.awaitDetection(ctx, region, "", all); err != nil {
 		return err
 	}
-	return p.repair(ctx, all)
+	if err := p.repair(ctx, all); err != nil {
+		return err
+	}
+	p.recorder.Heal(label)
+	return nil
 }
 
 // driftDuringPartition alters postings on the scanner's side of a partition, and journal rows on the other. A region that does not
@@ -55,6 +61,7 @@ func (p *player) driftDuringPartition(ctx context.Context, f Fault, cut func() e
 	if err != nil {
 		return err
 	}
+	p.recorder.Step("rows altered: postings in " + near + ", journal in " + far)
 	p.effect("altered verified postings in %s, which scans, and journal rows in %s while clients paid", near, far)
 	all := slices.Concat(postings, records)
 	early, late := postings, records
@@ -83,7 +90,9 @@ func (p *player) driftBeforeFailover(ctx context.Context, f Fault) (records []*p
 	if records, err = planted.AlterJournal(ctx, p.region(f.To), verified); err != nil {
 		return nil, nil, err
 	}
+	p.recorder.Step("rows altered: journal in " + f.To)
 	return records, func() ([]*planted.Alteration, error) {
+		p.recorder.Step("rows altered: postings in " + f.To)
 		p.effect("altered verified journal rows in %s, and postings just before %s died", f.To, f.Region)
 		// A failover blocks each altered account that it takes over, and the clients would all wait for those.
 		return planted.AlterPostings(ctx, p.region(f.To), verified, "{"+f.To)

@@ -124,6 +124,7 @@ func (p *player) sendUntilAnswered(ctx context.Context, o *order) history.Value 
 		// Nor are attempts in a region that a load balancer avoids. They only check that it gives no false answer.
 		if o.amount != slowAmount && slices.Contains(p.backends(), p.indexOf(o.Answers[len(o.Answers)-1].Region)) {
 			p.countWatched(value == history.None)
+			p.measure(ctx, o)
 		}
 		if value != history.None {
 			return value

@@ -141,6 +141,7 @@ func (p *player) loseRegion(ctx context.Context, f Fault) error {
 	if err := p.awaitBalance(ctx, buyer, proc.Deposit); err != nil {
 		return err
 	}
+	p.recorder.Inject(f.label())
 	killBrokers(region)
 	if err := p.awaitCommit(ctx, "a region takes a payment without Kafka", p.newPayment(buyer, region.Accounts[0], unreplicated), f.Region); err != nil {
 		return err
@@ -155,6 +156,7 @@ func (p *player) loseRegion(ctx context.Context, f Fault) error {
 		return err
 	}
 	postings, err := plantPostings()
+	p.recorder.Step(f.Region + " killed")
 	if err := errors.Join(err, killRegion(region)); err != nil {
 		return err
 	}
@@ -228,6 +230,7 @@ func (p *player) failOver(ctx context.Context, from, to, policy string, flags ..
 
 // restartRegion runs the statements before it starts the service and the coordinator. Those may then not become ready.
 func (p *player) restartRegion(ctx context.Context, region *proc.Region, statements ...string) error {
+	p.recorder.Step(region.Name + " restarts")
 	var stores errgroup.Group
 	stores.Go(func() error { return p.startDatabase(ctx, region) })
 	for _, broker := range brokersOf(region) {

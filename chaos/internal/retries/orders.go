@@ -84,8 +84,10 @@ func (r *run) newOrders() []*order {
 func (r *run) attempt(ctx context.Context, stage string, o *order, region int, send sender) (history.Value, error) {
 	ctx, cancel := context.WithTimeout(ctx, answerLimit)
 	defer cancel()
+	answer := check.Answer{Stage: stage, Region: r.d.All()[region].Name, Sent: time.Now()}
+	answer.FromHome, answer.ToHome = r.homes(o)
 	value, err := send(r, ctx, o, region)
-	answer := check.Answer{Stage: stage, Region: r.d.All()[region].Name, Value: value, Rejected: errors.Is(err, checkout.ErrRejected)}
+	answer.Took, answer.Value, answer.Rejected = time.Since(answer.Sent), value, errors.Is(err, checkout.ErrRejected)
 	if err == nil {
 		r.count(o.name + " " + string(value))
 	} else if answer.Error = err.Error(); inDoubt(err) {
@@ -110,7 +112,9 @@ func (r *run) repeat(ctx context.Context, stage string, orders []*order) {
 			defer func() { <-room }()
 			region := (i + i/2 + len(o.Answers)/2) % 2
 			_, first := r.attempt(ctx, stage, o, region, o.send)
+			r.measure(ctx, o)
 			_, second := r.attempt(ctx, stage, o, 1-region, o.send)
+			r.measure(ctx, o)
 			r.countWatched(first != nil)
 			r.countWatched(second != nil)
 			if first != nil && second == nil {

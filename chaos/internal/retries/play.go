@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/chaos/check"
+	"github.com/lockstep-tx/lockstep/chaos/internal/availability"
 	"github.com/lockstep-tx/lockstep/chaos/proc"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
@@ -42,6 +43,7 @@ type Outcome struct {
 	InFlight int
 	Seconds  float64
 	Measures Measures
+	Trace    availability.Trace
 	// Err is a *Violation, or else a failure of the suite.
 	Err error
 }
@@ -109,7 +111,9 @@ func Play(ctx context.Context, s Schedule, setup Setup, report func(Outcome)) (e
 	if p.survives {
 		defer p.startHealthChecks(ctx)()
 	}
+	defer p.followOwners(ctx, p.say)()
 	for i, f := range s.Scenarios {
+		p.recorder.Reset()
 		began := time.Now()
 		p.counts, p.stage = map[string]int64{}, f.Kind
 		p.outcome = Outcome{Fault: f, Counts: p.counts}
@@ -120,6 +124,7 @@ func Play(ctx context.Context, s Schedule, setup Setup, report func(Outcome)) (e
 			return context.Cause(ctx)
 		}
 		p.outcome.Seconds = time.Since(began).Seconds()
+		p.outcome.Trace = p.finishTrace(ctx)
 		report(p.outcome)
 		if p.outcome.Err != nil {
 			p.diagnose(ctx)

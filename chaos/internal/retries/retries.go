@@ -8,17 +8,20 @@ import (
 	"fmt"
 	"net/http"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
 
 	"github.com/lockstep-tx/lockstep/chaos/check"
+	"github.com/lockstep-tx/lockstep/chaos/internal/availability"
 	"github.com/lockstep-tx/lockstep/chaos/internal/bench"
 	"github.com/lockstep-tx/lockstep/chaos/internal/truth"
 	"github.com/lockstep-tx/lockstep/chaos/proc"
 	"github.com/lockstep-tx/lockstep/chaos/tap"
 	"github.com/lockstep-tx/lockstep/coordinator/api/client"
+	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
 // The indexes of the region that fails and of the one that survives.
@@ -54,6 +57,7 @@ type Result struct {
 	check.Retries
 	// Counts says how often each situation occurred.
 	Counts map[string]int64
+	Trace  availability.Trace
 }
 
 type run struct {
@@ -72,6 +76,8 @@ type run struct {
 	// allRequests is Schedule.AllRequests.
 	allRequests bool
 	status      *truth.Watcher
+	recorder    availability.Recorder
+	owners      atomic.Pointer[slot.Map]
 
 	mu      sync.Mutex
 	orders  []*order
@@ -109,6 +115,9 @@ func Run(ctx context.Context, d *proc.Deployment, o Options) (result Result, err
 	if result.Opening, err = r.balancesAndBooks(ctx, west); err != nil {
 		return result, err
 	}
+	defer r.followOwners(ctx, r.Say)()
+	r.recorder.Reset()
+	defer func() { result.Trace = r.finishTrace(ctx) }()
 	if _, err := r.watchStatus(ctx, func() error { return r.incident(ctx) }); err != nil {
 		return result, err
 	}

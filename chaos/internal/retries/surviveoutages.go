@@ -28,6 +28,11 @@ type outage struct {
 
 // planOutage prepares an outage of one region. peer is the other end of a link, or the second region that dies.
 func (p *player) planOutage(ctx context.Context, kind, name, peer string) (outage, error) {
+	o, err := p.outageByKind(ctx, kind, name, peer)
+	return p.recorded(kind+" "+name, o), err
+}
+
+func (p *player) outageByKind(ctx context.Context, kind, name, peer string) (outage, error) {
 	region := p.region(name)
 	o := outage{failed: []string{name}, fail: func() error { return killRegion(region) }, heal: func() error { return p.restartRegion(ctx, region) }}
 	switch kind {

@@ -123,8 +123,10 @@ func (u *unattended) killLastCurrent(ctx context.Context) error {
 
 func (u *unattended) loseMajority(ctx context.Context) error {
 	members := []*proc.Node{u.d.Arbiter[u.indexOf(u.Region)], u.d.Arbiter[u.indexOf(u.To)]}
-	for _, member := range members {
-		member.Kill()
+	loss := u.recorded("no arbiter majority", outage{fail: onEach(members, func(n *proc.Node) error { n.Kill(); return nil }),
+		heal: onEach(members, func(n *proc.Node) error { return n.Start(ctx) })})
+	if err := loss.fail(); err != nil {
+		return err
 	}
 	if err := bench.Sleep(ctx, max(unavailableFor, time.Duration(u.Seconds)*time.Second)); err != nil {
 		return err
@@ -135,7 +137,7 @@ func (u *unattended) loseMajority(ctx context.Context) error {
 		}
 	}
 	u.effect("without the arbiter's majority, every region answered 503 and raised the alert")
-	return u.resume(ctx, u.To, onEach(members, func(n *proc.Node) error { return n.Start(ctx) }))
+	return u.resume(ctx, u.To, loss.heal)
 }
 
 // resume ends an outage that has stopped all payments.
@@ -156,12 +158,14 @@ func (u *unattended) restartInTurn(ctx context.Context) error {
 		nodes = append(nodes, region.Coordinators[0], region.Wallet)
 	}
 	for _, node := range nodes {
+		u.recorder.Inject("restart " + node.Name)
 		if err := u.terminate(ctx, node); err != nil {
 			return err
 		}
 		if err := node.Start(ctx); err != nil {
 			return &Violation{node.Name + " starts again", err}
 		}
+		u.recorder.Heal("restart " + node.Name)
 		if err := u.awaitProtected(ctx); err != nil {
 			return err
 		}
@@ -177,7 +181,7 @@ func (u *unattended) duration() time.Duration {
 
 // flap alternates cuts that are long enough for a failover with cuts that are too short.
 func (u *unattended) flap(ctx context.Context) error {
-	link, random := cutOf(u.linksBetween(u.Region, u.To)), rand.New(rand.NewPCG(u.Seed, 0))
+	link, random := u.recorded("link cut", cutOf(u.linksBetween(u.Region, u.To))), rand.New(rand.NewPCG(u.Seed, 0))
 	cuts := 0
 	for end := time.Now().Add(u.duration()); time.Now().Before(end); cuts++ {
 		down := []time.Duration{survival.CutOffFor + 10*time.Second, survival.CutOffFor / 2}[cuts%2]
@@ -194,7 +198,9 @@ func (u *unattended) overload(ctx context.Context) error {
 	u.stopClients()
 	loadCtx, cancel := context.WithTimeout(ctx, u.duration())
 	defer cancel()
+	u.recorder.Inject(overloadOutage)
 	u.offer(loadCtx, OverloadFactor*u.rate, OverloadFactor*MostInFlight)
+	u.recorder.Heal(overloadOutage)
 	u.effect("%d payments a second were offered for %v", OverloadFactor*u.rate, u.duration())
 	u.stopClients = u.startClients(ctx)
 	return u.awaitProtected(ctx)

@@ -32,6 +32,7 @@ func (p *player) sweep(ctx context.Context, f Fault) (err error) {
 	if err := d.alterRows(ctx, p.Seed, f.EveryColumn); err != nil {
 		return err
 	}
+	p.recorder.Step("rows altered: each table in " + f.Region + ", with the clients stopped")
 	p.effect("altered %d rows in %s", len(d.samples), f.Region)
 	if err := p.detect(ctx, d); err != nil {
 		return err
