@@ -42,8 +42,9 @@ type finding struct{ Scenario, Checker, Text string }
 // section is a scenario with its timeline.
 type section struct {
 	scenario.Result
-	Replay string
-	Chart  *chart
+	Replay  string
+	Clients string
+	Chart   *chart
 }
 
 // chart is a timeline, laid out.
@@ -53,6 +54,8 @@ type chart struct {
 	Bars                                    []bar
 	Windows                                 []shade
 	Ticks                                   []tick
+	Latency                                 *latencyPanel
+	Events                                  []event
 }
 
 // Depth is how high a bar can be.
@@ -69,7 +72,6 @@ type bar struct {
 type shade struct {
 	Label, Span string
 	Crash       bool
-	Named       bool // its label is written over it; else it shows itself on pointing
 	X, W        float64
 }
 
@@ -91,7 +93,7 @@ func (r *Run) HTML(w io.Writer) error {
 	for i := range r.Scenarios {
 		s := &r.Scenarios[i]
 		p.note(s)
-		p.Scenarios = append(p.Scenarios, section{*s, replay(s), lay(s)})
+		p.Scenarios = append(p.Scenarios, section{*s, replay(s), Clients(s), lay(s)})
 	}
 	for _, id := range r.Unrun {
 		p.Open = append(p.Open, finding{id, "", "not run: the time limit (--budget) was reached"})
@@ -136,7 +138,10 @@ func lay(s *scenario.Result) *chart {
 	}
 	seconds := float64(len(s.Timeline))
 	for _, w := range s.Windows {
-		seconds = max(seconds, float64(w.Healed)/1e9)
+		seconds = max(seconds, float64(max(w.Injected, w.Healed))/1e9)
+	}
+	for _, m := range s.Marks {
+		seconds = max(seconds, float64(m.End)/1e9)
 	}
 	c := &chart{Width: chartWidth, Height: chartHeight, Left: chartLeft, Right: chartRight, Top: chartTop, Bottom: chartBottom, Most: 1}
 	at := func(second float64) float64 { return chartLeft + (chartRight-chartLeft)*second/seconds }
@@ -152,22 +157,25 @@ func lay(s *scenario.Result) *chart {
 			h := (chartBottom - chartTop) * float64(part.count) / float64(c.Most)
 			y -= h
 			if part.count > 0 {
-				c.Bars = append(c.Bars, bar{n, part.count, part.class, at(float64(n)), y, at(1) - at(0) - 1, h})
+				c.Bars = append(c.Bars, bar{n, part.count, part.class, at(float64(n)), y, 0.9 * (at(1) - at(0)), h})
 			}
 		}
 	}
-	for n, w := range s.Windows {
+	for _, w := range s.Windows {
 		from, to := float64(w.Injected)/1e9, float64(w.Healed)/1e9
 		if w.Injected == 0 {
 			continue // the scenario ended before its fault
 		}
+		span := fmt.Sprintf("%.1f s to %.1f s", from, to)
 		if to < from {
-			to = seconds // it was never healed
+			to, span = seconds, fmt.Sprintf("from %.1f s, never healed", from)
 		}
-		c.Windows = append(c.Windows, shade{w.Fault, fmt.Sprintf("%.1f s to %.1f s", from, to), w.Crash, n == 0, at(from), at(to) - at(from)})
+		c.Windows = append(c.Windows, shade{w.Fault, span, w.Crash, at(from), at(to) - at(from)})
 	}
-	for n, step := 0, 1+len(s.Timeline)/ticksMax; n <= len(s.Timeline); n += step {
+	for n, step := 0, 1+int(seconds)/ticksMax; float64(n) < seconds; n += step {
 		c.Ticks = append(c.Ticks, tick{n, at(float64(n))})
 	}
+	c.addLatency(s.Latencies, at)
+	c.addEvents(s.Marks, at)
 	return c
 }

@@ -156,8 +156,7 @@ func One(w io.Writer, s *scenario.Result) {
 		fmt.Fprintf(w, "  likely cause: %s\n    %s\n", sorted[0].Cause, sorted[0].Violations[0])
 	}
 	fmt.Fprintf(w, "  fault: %s\n  healed: %s\n", s.Effective.What, s.Recovered.What)
-	fmt.Fprintf(w, "  load: %d operations, %d unknown, %d in flight at the injection, %.0f/s before, %.0f/s after (back in %.1f s); %.0f s in all\n",
-		s.Ops, s.Unknown, s.InFlight, s.Rate, s.RateAfter, s.Back, s.Seconds)
+	fmt.Fprintf(w, "  load: %s; %.0f s in all\n", cmp.Or(Clients(s), "not measured"), s.Seconds)
 	if s.HostSlowdown >= 1.01 {
 		fmt.Fprintf(w, "  host: its cores were %.2f times slower after the fault than before, so the required throughput was lowered by that factor\n", s.HostSlowdown)
 	}

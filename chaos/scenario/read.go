@@ -149,6 +149,7 @@ func (r *running) driving(ctx context.Context) bool {
 func (r *running) gathered() *check.Evidence {
 	e := &check.Evidence{Opened: r.d.Opened, Ops: r.log.Ops(), Windows: append([]check.Window{r.win}, r.crashes...), Lagged: r.lagged, Snapshots: r.snaps, Reaches: r.reach, Glimpses: r.seen, Plants: r.plants, GivenUp: r.givenUp}
 	r.res.Ops, r.res.Timeline, r.res.Windows = len(e.Ops), Timeline(e.Ops), e.Windows
+	r.res.Latencies = latencies(e.Ops)
 	for _, op := range e.Ops {
 		if op.Outcome == history.Unknown {
 			r.res.Unknown++

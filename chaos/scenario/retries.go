@@ -41,7 +41,13 @@ func (r *running) playRetries(ctx context.Context) error {
 	result, failed := retries.Run(ctx, r.d, o)
 	for _, request := range result.Requests {
 		r.res.Ops += len(request.Answers)
+		for _, answer := range request.Answers {
+			if answer.Error != "" {
+				r.res.Unknown++
+			}
+		}
 	}
+	r.res.Measure(result.Trace)
 	r.res.Effective = fault.Evidence{Counts: result.Counts,
 		What: fmt.Sprintf("%d requests were sent %d times; %d needed a settlement", len(result.Requests), r.res.Ops, result.Counts["settled"])}
 	raw, err := json.Marshal(result.Retries)

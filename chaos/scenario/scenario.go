@@ -14,6 +14,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/chaos/check"
 	"github.com/lockstep-tx/lockstep/chaos/fault"
+	"github.com/lockstep-tx/lockstep/chaos/history"
 	"github.com/lockstep-tx/lockstep/chaos/internal/retries"
 	"github.com/lockstep-tx/lockstep/chaos/proc"
 )
@@ -239,6 +240,12 @@ type Result struct {
 	// Timeline and Windows, on one clock, are for reports.
 	Timeline []Second       `json:"timeline,omitempty"`
 	Windows  []check.Window `json:"windows,omitempty"`
+	// Latencies has an entry for each second of Timeline. Marks are on the same clock, and Unmarked says why some are missing.
+	Latencies []Latency      `json:"latencies,omitempty"`
+	Marks     []history.Mark `json:"marks,omitempty"`
+	Unmarked  string         `json:"unmarked,omitempty"`
+	// Availability is measured in the scenarios whose clients repeat their requests.
+	Availability []Phase `json:"availability,omitempty"`
 	// Rare is how often what is to happen sometimes did: of a whole set, each is to be seen.
 	Rare []check.Rare `json:"sometimes,omitempty"`
 	// Harness is an error of the suite itself.

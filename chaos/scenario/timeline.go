@@ -29,3 +29,21 @@ func Timeline(ops []history.Op) []Second {
 	}
 	return out
 }
+
+// latencies returns the latency of the decisions that ended in each second.
+func latencies(ops []history.Op) (out []Latency) {
+	var took [][]int64
+	for _, op := range ops {
+		at := int(op.End / 1e9)
+		for len(took) <= at {
+			took = append(took, nil)
+		}
+		if op.Kind != history.Read && op.Outcome == history.OK && (op.Value == history.Committed || op.Value == history.Aborted) {
+			took[at] = append(took[at], op.End-op.Start)
+		}
+	}
+	for _, second := range took {
+		out = append(out, latency(second))
+	}
+	return out
+}

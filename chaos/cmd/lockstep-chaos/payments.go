@@ -64,7 +64,7 @@ func (f paymentFlags) runner(out io.Writer) (*scheduleRunner, error) {
 	if err := (&proc.Production{Devctl: f.Devctl, KafkaLibs: f.KafkaLibs}).Check(); err != nil {
 		return nil, usageError{err}
 	}
-	r := &scheduleRunner{paymentFlags: f, log: log.New(out, "", 0), run: report.Run{Seed: f.Seed, Slow: 1, Bed: proc.LinkedTopology, Strict: true}}
+	r := &scheduleRunner{paymentFlags: f, log: log.New(out, "", 0), run: report.Run{Seed: f.Seed, Bed: proc.LinkedTopology, Strict: true}}
 	r.log.Printf("seed %d; %s", f.Seed, r.run.Bed)
 	return r, os.MkdirAll(f.Out, 0o755)
 }
@@ -100,6 +100,7 @@ func resultOf(o retries.Outcome) scenario.Result {
 	res := scenario.Result{ID: o.Fault.Kind, Title: o.Fault.String(), Checks: o.Checks, Seconds: o.Seconds,
 		Effective: fault.Evidence{What: strings.Join(o.Effects, "; "), Counts: o.Counts}, Recovered: fault.Evidence{What: o.Compared},
 		InFlight: o.InFlight, Ops: int(o.Counts[retries.Attempts]), Unknown: int(o.Counts[retries.Unanswered])}
+	res.Measure(o.Trace)
 	if v, ok := errors.AsType[*retries.Violation](o.Err); ok {
 		res.Checks = append(res.Checks, check.Broken(v.Expected, v.Err))
 	} else if errors.Is(o.Err, retries.ErrNoEffect) {
@@ -110,10 +111,10 @@ func resultOf(o retries.Outcome) scenario.Result {
 	return res
 }
 
-// print differs from report.One in showing no rates, which these scenarios do not measure.
+// print differs from report.One in showing the evidence of every check.
 func (r *scheduleRunner) print(res *scenario.Result) {
 	r.log.Printf("%-12s %s: %s; %.0f s", strings.ToUpper(string(res.Verdict)), res.ID, res.Title, res.Seconds)
-	lines := []string{res.Effective.What, res.Recovered.What, res.Harness}
+	lines := []string{res.Effective.What, res.Recovered.What, report.Clients(res), res.Harness}
 	for _, c := range res.Checks {
 		lines = append(lines, fmt.Sprintf("%s %s: %s; %s", c.ID, c.Verdict(), c.Title, c.Arming))
 		lines = append(lines, c.Violations...)
