@@ -30,6 +30,7 @@ var windowStart = regexp.MustCompile(`LOST WINDOW: from about (\S+) until`)
 // pauseLoad returns when the load has stopped and every region has all of it. resume may be called more than once.
 func (p *player) pauseLoad(ctx context.Context) (resume func(), _ error) {
 	p.sending.Lock()
+	p.recorder.Step("clients paused: the suite prepares the fault")
 	return sync.OnceFunc(p.sending.Unlock), p.await(ctx, "the regions replicate and book every payment", func() (err error) {
 		for i := range p.shops {
 			err = errors.Join(err, p.addBooks(ctx, i, map[string]int64{}), p.replicated(ctx, i))

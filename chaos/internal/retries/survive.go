@@ -95,6 +95,7 @@ func (u *unattended) strike(ctx context.Context, o outage) error {
 		return err
 	}
 	u.stopClients()
+	u.recorder.Step("clients paused: the suite compares the money")
 	if err := u.compareSurvivor(ctx, u.survivor); err != nil {
 		return err
 	}

@@ -1,6 +1,7 @@
 package retries
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -29,7 +30,7 @@ type outage struct {
 // planOutage prepares an outage of one region. peer is the other end of a link, or the second region that dies.
 func (p *player) planOutage(ctx context.Context, kind, name, peer string) (outage, error) {
 	o, err := p.outageByKind(ctx, kind, name, peer)
-	return p.recorded(kind+" "+name, o), err
+	return p.recorded(cmp.Or(kind, kill)+" "+name, o), err
 }
 
 func (p *player) outageByKind(ctx context.Context, kind, name, peer string) (outage, error) {
