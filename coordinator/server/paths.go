@@ -10,6 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/dial"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/paths"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/text"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
@@ -91,7 +92,7 @@ func (s *Server) buildProber() error {
 		return err
 	}
 	r.branchTLS = secure
-	r.plain = &http.Transport{TLSClientConfig: secure, DisableKeepAlives: true}
+	r.plain = &http.Transport{DialContext: dial.Dialer{}.DialContext, TLSClientConfig: secure, DisableKeepAlives: true}
 	r.fresh = &http.Client{Transport: s.databases.Transport(s.gate.Transport(r.plain))}
 	r.prober = &paths.Prober{
 		Tracker: &s.paths, Region: s.cfg.Region, Owners: r.place.Owners, Table: r.place.Registry().Table, Participant: s.probeParticipant,

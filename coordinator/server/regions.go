@@ -21,6 +21,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/api/admin"
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/dial"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/floors"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/health"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/paths"
@@ -104,11 +105,11 @@ func (s *Server) openRegions(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	s.regions = &regions{file: f, client: cli, takeover: takeover.New(), arbiter: arbiter.New(cli, s.log), http: &http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{TLSClientConfig: secure, MaxIdleConnsPerHost: 128}}}
+	s.regions = &regions{file: f, client: cli, takeover: takeover.New(), arbiter: arbiter.New(cli, s.log), http: &http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{DialContext: dial.Dialer{}.DialContext, TLSClientConfig: secure, MaxIdleConnsPerHost: 128}}}
 	s.signIn.StoreSignOuts(cli, arbiter.Prefix+"table/signed-out/")
 	s.regions.admin = s.peerClient()
 	s.regions.place, err = place.New(ctx, s.regions.takeover.WithCallbacks(place.Config{
-		Self: c.Region, Topology: f, Arbiter: s.regions.arbiter, Forward: forwarder{s}, HTTP: s.regions.http, Log: s.log,
+		Self: c.Region, Topology: f, Arbiter: s.regions.arbiter, Forward: forwarder{s}, HTTP: s.regions.http, Dial: dial.Dialer{}.DialContext, Log: s.log,
 		AllAdoptLive: s.allAdoptLive, SkipCommitChecks: c.SkipCommitChecks, Survive: c.SurvivesRegion(), OutcomesLast: c.KeepOutcomes / 2,
 	}))
 	if err == nil {
@@ -130,7 +131,7 @@ func (s *Server) peerClient() *http.Client {
 
 // peerTransport asks the other regions' admin addresses: by this coordinator's certificate, or with LOCKSTEP_TOKEN.
 func (s *Server) peerTransport() http.RoundTripper {
-	transport := &http.Transport{MaxIdleConnsPerHost: 16}
+	transport := &http.Transport{DialContext: dial.Dialer{}.DialContext, ForceAttemptHTTP2: s.certs == nil, MaxIdleConnsPerHost: 16}
 	if s.certs != nil {
 		transport.DialTLSContext = s.certs.DialPeer
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/internal/access"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/dial"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/participantstore"
 	"github.com/lockstep-tx/lockstep/region/arbiter"
 	"github.com/lockstep-tx/lockstep/region/registry"
@@ -35,7 +36,7 @@ func (s *Server) witnessWithoutArbiter() (with participantstore.Dependencies, _ 
 		Regions: s.memberAddresses, Table: func() *registry.Table { return table }, Changed: func() <-chan struct{} { return nil },
 		Arbiter:      arbiter.New(s.etcd, s.log),
 		Admin:        &http.Client{Timeout: timeout, Transport: memberTransport{s, s.peerTransport()}, CheckRedirect: adminclient.NoRedirect},
-		Participants: &http.Client{Timeout: timeout, Transport: &http.Transport{TLSClientConfig: secure}},
+		Participants: &http.Client{Timeout: timeout, Transport: &http.Transport{DialContext: dial.Dialer{}.DialContext, TLSClientConfig: secure}},
 	}, nil
 }
 

@@ -15,7 +15,7 @@ import (
 func (p *Place) CheckParticipant(ctx context.Context, part *registry.Participant) (blocked int, err error) {
 	switch endpoint := part.Endpoints[p.cfg.Self]; {
 	case !isHTTP(endpoint):
-		err = connect(ctx, endpoint)
+		err = p.connect(ctx, endpoint)
 	case part.Movable():
 		accounts, err := p.BlockedAccounts(ctx, part)
 		return len(accounts), err
@@ -28,9 +28,13 @@ func (p *Place) CheckParticipant(ctx context.Context, part *registry.Participant
 }
 
 // connect checks that a gRPC endpoint accepts connections. The branch protocol has no probe over gRPC.
-func connect(ctx context.Context, endpoint string) error {
+func (p *Place) connect(ctx context.Context, endpoint string) error {
 	address, _, _ := strings.Cut(strings.TrimPrefix(endpoint, "grpcs://"), "/")
-	conn, err := new(net.Dialer).DialContext(ctx, "tcp", address)
+	dial := p.cfg.Dial
+	if dial == nil {
+		dial = new(net.Dialer).DialContext
+	}
+	conn, err := dial(ctx, "tcp", address)
 	if err != nil {
 		return err
 	}

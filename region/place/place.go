@@ -12,6 +12,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net"
 	"net/http"
 	"strings"
 	"sync"
@@ -86,6 +87,8 @@ type Config struct {
 	AllAdoptLive func() bool
 	// HTTP calls participants; nil is a client with a timeout of 10 s.
 	HTTP *http.Client
+	// Dial connects to a gRPC participant for a probe. It may be nil.
+	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 	// Log gets what changes; nil discards.
 	Log *slog.Logger
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/config"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/backup"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/dial"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/encryption"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/services"
 	"github.com/lockstep-tx/lockstep/region/registry"
@@ -229,7 +230,7 @@ func (c *backupRegionCmd) embeddedSnapshot(ctx context.Context, e *env) (io.Read
 	if err != nil {
 		return nil, err
 	}
-	client := &http.Client{Transport: &http.Transport{TLSClientConfig: secure, ResponseHeaderTimeout: time.Minute}, CheckRedirect: adminclient.NoRedirect}
+	client := &http.Client{Transport: &http.Transport{DialContext: dial.Dialer{}.DialContext, TLSClientConfig: secure, ResponseHeaderTimeout: time.Minute}, CheckRedirect: adminclient.NoRedirect}
 	resp, err := client.Do(req)
 	if err != nil {
 		return nil, fmt.Errorf("%w; the coordinator must be running, and TLS requires --admin-url https://HOST:PORT and --admin-ca", err)

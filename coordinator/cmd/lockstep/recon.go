@@ -14,6 +14,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/auth"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/control/recon"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/dial"
 	"github.com/lockstep-tx/lockstep/participants/ledger"
 	"github.com/lockstep-tx/lockstep/participants/sqldb"
 	"github.com/lockstep-tx/lockstep/region/format"
@@ -131,6 +132,7 @@ func (c *booksFlags) ours(e *env, m *channelfile.Mapping) (dayend.Ours, func(), 
 	}
 	transport := http.DefaultTransport.(*http.Transport).Clone()
 	transport.TLSClientConfig = secure
+	transport.DialContext = dial.Dialer{Timeout: 30 * time.Second}.DialContext
 	var opened []*sql.DB
 	closeAll := func() {
 		for _, db := range opened {

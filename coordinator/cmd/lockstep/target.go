@@ -8,7 +8,6 @@ import (
 	"io"
 	"log/slog"
 	"maps"
-	"net"
 	"net/http"
 	"net/url"
 	"slices"
@@ -19,6 +18,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/auth"
 	"github.com/lockstep-tx/lockstep/coordinator/config"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/dial"
 	"github.com/lockstep-tx/lockstep/region/topology"
 )
 
@@ -110,7 +110,7 @@ func (t *target) client() (*http.Client, string, error) {
 	if t.secure() {
 		scheme = "https"
 	}
-	return &http.Client{Transport: &http.Transport{TLSClientConfig: secure, DialContext: (&net.Dialer{Timeout: t.dialTimeout}).DialContext}, CheckRedirect: adminclient.NoRedirect}, scheme + "://" + t.AdminAddr, nil
+	return &http.Client{Transport: &http.Transport{TLSClientConfig: secure, DialContext: dial.Dialer{Timeout: t.dialTimeout}.DialContext}, CheckRedirect: adminclient.NoRedirect}, scheme + "://" + t.AdminAddr, nil
 }
 
 // secure says that the target is spoken to over TLS.

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/auth"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/dial"
 	"github.com/lockstep-tx/lockstep/region/failover/conduct"
 	"github.com/lockstep-tx/lockstep/region/topology"
 )
@@ -37,7 +38,7 @@ func newTransport(keyPrefix, ca, cert, key string, log *slog.Logger) (http.Round
 		return nil, err
 	}
 	return transport{&http.Transport{
-		TLSClientConfig: secure, MaxIdleConnsPerHost: conduct.AsksAtOnce, IdleConnTimeout: time.Minute, DialContext: (&net.Dialer{Timeout: DialTimeout}).DialContext,
+		TLSClientConfig: secure, MaxIdleConnsPerHost: conduct.AsksAtOnce, IdleConnTimeout: time.Minute, DialContext: dial.Dialer{Timeout: DialTimeout}.DialContext,
 	}, keyPrefix}, nil
 }
 

@@ -18,6 +18,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/confinement"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/dial"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/identity"
 	"github.com/lockstep-tx/lockstep/coordinator/store/etcdstore"
 	"github.com/lockstep-tx/lockstep/region/slot"
@@ -74,7 +75,7 @@ func common(a, b []string) []string {
 // Serves reports whether one of the original's coordinators is ready. False proves nothing.
 func (o Origin) Serves(ctx context.Context) bool {
 	// The request has no credentials, and its answer can only restrict the restore. So it needs no trusted certificate.
-	transport := &http.Transport{DisableKeepAlives: true, TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}
+	transport := &http.Transport{DialContext: dial.Dialer{}.DialContext, DisableKeepAlives: true, TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}
 	client := &http.Client{Timeout: adminclient.RequestTimeout, Transport: transport, CheckRedirect: adminclient.NoRedirect}
 	var serves atomic.Bool
 	var all sync.WaitGroup

@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/coordinator/internal/dial"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/text"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/witness"
 	"github.com/lockstep-tx/lockstep/region/registry"
@@ -43,7 +44,7 @@ func (s Monitor) remnants(ctx context.Context, region string) string {
 	for i, name := range names {
 		for _, address := range addresses[name] {
 			dials.Go(func() {
-				if conn, err := (&net.Dialer{Timeout: remnantTimeout}).DialContext(ctx, "tcp", address); err == nil && conn.Close() == nil {
+				if conn, err := (dial.Dialer{Timeout: remnantTimeout}).DialContext(ctx, "tcp", address); err == nil && conn.Close() == nil {
 					accepts[i].Store(true)
 				}
 			})

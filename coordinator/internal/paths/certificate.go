@@ -9,6 +9,8 @@ import (
 	"net/url"
 	"strings"
 	"time"
+
+	"github.com/lockstep-tx/lockstep/coordinator/internal/dial"
 )
 
 // ProbeCertificate makes a TLS handshake with an https or grpcs endpoint that has no other probe on a new connection.
@@ -29,7 +31,7 @@ func ProbeCertificate(ctx context.Context, config *tls.Config, endpoint string) 
 		config = &tls.Config{}
 	}
 	config.NextProtos = []string{"h2", "http/1.1"} // A gRPC server requires h2.
-	conn, err := (&tls.Dialer{Config: config}).DialContext(ctx, "tcp", address)
+	conn, err := dial.Dialer{}.DialTLS(ctx, "tcp", address, config)
 	var state tls.ConnectionState
 	if secure, connected := conn.(*tls.Conn); connected {
 		state = secure.ConnectionState()
