@@ -112,9 +112,9 @@ func TestTheChartGivesTheBackupsCopyAVolume(t *testing.T) {
 	}
 	contains(t, with("backup.copyStorage.size=300Gi,backup.copyStorage.className=encrypted"), `{storage: "300Gi"}`, `storageClassName: "encrypted"`,
 		"{name: copy, mountPath: /copy}", "{name: LOCKSTEP_BACKUP_COPY_DIR, value: /copy}")
-	// An upgrade with --reuse-values may have no copyStorage. The arbiter's job never needs the volume.
+	// An upgrade with --reuse-values may have no copyStorage, and its cluster no StorageClass. The arbiter's job never needs the volume.
 	for values, want := range map[string]int{"backup.copyStorage=null": 1, "backup.postgresMethod=copy": 1, "backup.postgresMethod=direct": 0} {
-		if got := strings.Count(with(values), "ephemeral:"); got != want {
+		if got := strings.Count(with(values), "{name: copy, emptyDir: {}}"); got != want {
 			t.Errorf("%s: %d volumes, want %d", values, got, want)
 		}
 	}

@@ -65,7 +65,8 @@ backup:
   # The volume that each run gets for the copy, unless postgresMethod is direct. Give it 1.5 times the size of the largest server.
   # keysetSecret does not encrypt the copy, so choose a class that encrypts. "" is the cluster's default class.
   copyStorage:
-    size: 20Gi
+    # "" claims no volume, and uses the node's disk.
+    size: ""
     className: ""
   # For lockstep backup create region.
   extraArgs: []

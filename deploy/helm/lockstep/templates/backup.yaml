@@ -31,8 +31,10 @@ spec:
         spec:
           {{- include "lockstep.pod" $ | nindent 10 }}
           {{- include "lockstep.volumes" $ | nindent 10 }}
-            {{- if $copies }}
-            {{- /* Not an emptyDir: its sizeLimit does not show as free space, and the kubelet enforces it by eviction. */}}
+            {{- if and $copies (not ($backup.copyStorage).size) }}
+            {{- /* No sizeLimit: it does not show as free space, and the kubelet enforces it by eviction. */}}
+            - {name: copy, emptyDir: {}}
+            {{- else if $copies }}
             - name: copy
               ephemeral:
                 volumeClaimTemplate:
@@ -42,7 +44,7 @@ spec:
                     storageClassName: {{ quote . }}
                     {{- end }}
                     resources:
-                      requests: {storage: {{ ($backup.copyStorage).size | default "20Gi" | quote }}}
+                      requests: {storage: {{ quote $backup.copyStorage.size }}}
             {{- end }}
             {{- with $backup.existingClaim }}
             - {name: backups, persistentVolumeClaim: {claimName: {{ . }}}}
