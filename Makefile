@@ -254,7 +254,7 @@ chaos-payments chaos-explore: devctl build lockstep-chaos
 
 .PHONY: chaos-schedules
 chaos-schedules: devctl ## the payment service's saved fault schedules, and a mutant that they must find
-	@LOCKSTEP_FURTHER_MUTANTS=1 bin/devctl run --only kafka -- $(GO) test -tags servers -count 1 -timeout 2h -run 'TestSavedSchedules|TestPaymentScenarios' ./chaos/cmd/lockstep-chaos
+	@LOCKSTEP_FURTHER_MUTANTS=1 bin/devctl run --only kafka --faketime -- $(GO) test -tags servers -count 1 -timeout 2h -run 'TestSavedSchedules|TestPaymentScenarios' ./chaos/cmd/lockstep-chaos
 
 .PHONY: chaos-production
 chaos-production: devctl build lockstep-chaos ## kills, partitions, handover, region loss and the drift sweep on the production topology; reports in CHAOS_OUT

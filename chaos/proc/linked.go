@@ -27,6 +27,8 @@ type Linked struct {
 	Regions []string
 	// TwoBrokers names the regions with a second broker, and Volumes those whose tables are on a volume.
 	TwoBrokers, Volumes []string
+	// Clocks names the regions whose database has a clock that Server.SetClock moves.
+	Clocks []string
 	// Service must have a gateway.
 	Service Service
 	// Flags are added to each coordinator's.
@@ -72,7 +74,7 @@ func (b *builder) startLinkedPostgres(ctx context.Context, r *Region) (err error
 			return err
 		}
 	}
-	if r.Database, err = openServer(ctx, b.cfg.Linked.Devctl, "postgres", false, b.startLimit()); r.Database != nil {
+	if r.Database, err = openServer(ctx, b.cfg.Linked.Devctl, "postgres", slices.Contains(b.cfg.Linked.Clocks, r.Name), b.startLimit()); r.Database != nil {
 		b.defers(r.Database.Close)
 	}
 	if err != nil {

@@ -14,7 +14,7 @@ import (
 
 // OpenStandby starts a streaming standby of a PostgreSQL server that has no tablespace. The deployment closes it.
 func (d *Deployment) OpenStandby(ctx context.Context, primary *Server) (*Server, error) {
-	s, err := openServer(ctx, primary.devctl, primary.Kind, false, primary.limit)
+	s, err := openServer(ctx, primary.devctl, primary.Kind, primary.Clock(), primary.limit)
 	if s != nil {
 		d.defers(s.Close)
 	}
@@ -62,6 +62,11 @@ func (s *Server) replaceWithBackup(ctx context.Context, primary *Server) error {
 // Promote makes a standby a primary, and returns when it accepts writes.
 func (s *Server) Promote(ctx context.Context) error {
 	return s.runPostgresTool(ctx, s, "pg_ctl", "promote")
+}
+
+// StopPostgres stops a PostgreSQL server in order.
+func (s *Server) StopPostgres(ctx context.Context) error {
+	return s.runPostgresTool(ctx, s, "pg_ctl", "stop", "-m", "fast")
 }
 
 // UseDatabase sends a region's new connections to another server.

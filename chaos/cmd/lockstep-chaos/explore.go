@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/chaos/internal/retries"
+	"github.com/lockstep-tx/lockstep/chaos/proc"
 	"github.com/lockstep-tx/lockstep/chaos/report"
 	"github.com/lockstep-tx/lockstep/chaos/scenario"
 	"github.com/lockstep-tx/lockstep/chaos/volume"
@@ -58,7 +59,13 @@ func (c *exploreCmd) drawer(r *scheduleRunner) func(seed uint64) retries.Schedul
 	if noVolumes != nil {
 		r.log.Printf("full disks need root, loop devices and ext4, so databases are killed instead: %v", noVolumes)
 	}
-	return func(seed uint64) retries.Schedule { return retries.Draw(seed, noVolumes == nil) }
+	_, noClocks := proc.Faketime()
+	if noClocks != nil {
+		r.log.Printf("no schedule has a wrong clock: %v", noClocks)
+	}
+	return func(seed uint64) retries.Schedule {
+		return retries.Draw(seed, noVolumes == nil).WithRoutineWork(noVolumes == nil, noClocks == nil)
+	}
 }
 
 // firstFailure returns the index of the first failed scenario and the title of its failed check, or "".

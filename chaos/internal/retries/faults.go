@@ -58,6 +58,9 @@ func (p *player) injectByKind(ctx context.Context, f Fault) error {
 	case regionLoss:
 		return p.loseRegion(ctx, f)
 	}
+	if slices.Contains(routineWork, f.Kind) {
+		return p.doRoutineWork(ctx, f, region)
+	}
 	return p.injectDisaster(ctx, f, region)
 }
 

@@ -125,6 +125,7 @@ func Play(ctx context.Context, s Schedule, setup Setup, report func(Outcome)) (e
 		}
 		p.outcome.Seconds = time.Since(began).Seconds()
 		p.outcome.Trace = p.finishTrace(ctx)
+		p.judgeAvailability()
 		report(p.outcome)
 		if p.outcome.Err != nil {
 			p.diagnose(ctx)
@@ -171,7 +172,7 @@ func (p *player) deploy(ctx context.Context, s Schedule) (err error) {
 	p.d, err = proc.New(ctx, proc.Config{Dir: p.Dir, Bin: p.setup.Bin, Env: p.setup.Env, Now: func() int64 { return int64(time.Since(p.began)) },
 		Linked: &proc.Linked{
 			Devctl: p.setup.Devctl, KafkaLibs: p.setup.KafkaLibs, StartLimit: p.setup.HangAfter, Regions: regionNames[:s.Regions],
-			TwoBrokers: regionsWith(kafkaLeader, s.Scenarios), Volumes: regionsWith(fullDisk, s.Scenarios),
+			TwoBrokers: regionsWith(kafkaLeader, s.Scenarios), Volumes: regionsWith(fullDisk, s.Scenarios), Clocks: regionsWith(wrongClock, s.Scenarios),
 			Service: service, Flags: flags, ThreeArbiters: p.survives,
 			ParticipantLinks: s.needsParticipantLinks(), MemberLinks: s.RoundTripMillis > 0,
 		}})

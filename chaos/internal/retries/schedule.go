@@ -179,15 +179,15 @@ func (s Schedule) validate() error {
 			return fmt.Errorf("%s: %q is not a positive duration", name, value)
 		}
 	}
-	for _, f := range s.Scenarios {
-		if slices.Contains(promotions, f.Kind) && slices.Contains(regionsWith(fullDisk, s.Scenarios), f.Region) {
+	for _, f := range (Fault{During: s.Scenarios}).withInner() {
+		if (f.Kind == switchover || slices.Contains(promotions, f.Kind)) && slices.Contains(regionsWith(fullDisk, s.Scenarios), f.Region) {
 			return fmt.Errorf("%s: a region with a standby cannot have %s", f, fullDisk)
 		}
 	}
 	if err := s.validateSurvival(); err != nil {
 		return err
 	}
-	return validateFaults(s.Scenarios, regionNames[:s.Regions], slices.Concat(degradations, outages, operations, disasters, []string{drift, survive}))
+	return validateFaults(s.Scenarios, regionNames[:s.Regions], slices.Concat(degradations, outages, routineWork, operations, disasters, []string{drift, survive}))
 }
 
 func validateFaults(faults []Fault, regions, kinds []string) error {

@@ -86,6 +86,9 @@ func (u *unattended) strike(ctx context.Context, o outage) error {
 	if err := u.probe(ctx, u.survivor, began); err != nil {
 		return err
 	}
+	if err := u.requireHeadline(ctx); err != nil {
+		return err
+	}
 	if len(u.shops)-max(1, len(o.failed)) == 1 {
 		if err := u.awaitRegions(ctx, "status says that a further loss is not survived", func(r survivalStatus) bool { return !r.Survival.Survives }); err != nil {
 			return err

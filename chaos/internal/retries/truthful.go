@@ -50,6 +50,7 @@ func (p *player) awaitNamed(ctx context.Context) error {
 	}
 	if problem != "" {
 		p.effect("status said: %.120s", problem)
+		return p.requireHeadline(ctx)
 	}
 	return context.Cause(ctx)
 }
