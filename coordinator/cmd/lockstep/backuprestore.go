@@ -123,7 +123,7 @@ func (c *restoreRegionCmd) printConfinement(out *linePrinter, mark confinement.M
 	case mark.IsCopy:
 		out.line("COPY: the original deployment still serves, so this one" + effect)
 	case !mark.InPlace:
-		out.line("NEW ADDRESSES: if the arbiter is restored too, then until you run lockstep backup take-over, this deployment" + effect)
+		out.line("NEW ADDRESSES, or a backup that does not record them: if the arbiter is restored too, then until you run lockstep backup take-over, this deployment" + effect)
 	}
 }
 

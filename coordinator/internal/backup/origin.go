@@ -117,7 +117,7 @@ func (l *Local) markEtcd(ctx context.Context, snapshot clientv3.KV, target Targe
 			return err
 		}
 	}
-	return target.Mark.Write(ctx, snapshot)
+	return target.Mark.WriteRestored(ctx, snapshot)
 }
 
 // markParticipant follows the loading of a participant's database in a Standalone restore.

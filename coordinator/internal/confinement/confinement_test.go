@@ -2,10 +2,14 @@ package confinement
 
 import (
 	"context"
+	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"strings"
 	"testing"
+
+	"github.com/lockstep-tx/lockstep/coordinator/store/etcdstore"
+	"github.com/lockstep-tx/lockstep/region/arbiter"
 )
 
 func TestOnlyTheOriginalsSuccessorIsNotConfined(t *testing.T) {
@@ -53,5 +57,31 @@ func TestATakeoverCoversOnlyItsAddress(t *testing.T) {
 		if (err == nil) != isAllowed || err != nil && strings.Contains(err.Error(), "secret") {
 			t.Errorf("%s: %v", address, err)
 		}
+	}
+}
+
+func TestNeitherARestoreInPlaceNorAnEmptyArbiterEndsAConfinement(t *testing.T) {
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	ctx := t.Context()
+	etcd, err := etcdstore.StartEmbedded(ctx, t.TempDir())
+	must(err)
+	t.Cleanup(func() { must(etcd.Close()) })
+	m := &Member{Etcd: etcd.Client(), Store: arbiter.New(etcd.Client(), nil), Log: slog.New(slog.DiscardHandler), Deployment: "staging"}
+	must((&State{}).write(ctx, m.Store))
+	must((&Mark{HasEntered: true}).Write(ctx, m.Etcd))
+	must((&Mark{InPlace: true}).WriteRestored(ctx, m.Etcd))
+	must(m.Enter(ctx, false))
+	if m.State() == nil {
+		t.Fatal("the restore has ended it")
+	}
+	_, err = m.Etcd.Delete(ctx, Key)
+	must(err)
+	if err := m.follow(ctx); m.State() == nil {
+		t.Errorf("the empty arbiter has ended it: %v", err)
 	}
 }

@@ -48,6 +48,18 @@ func (m *Mark) Write(ctx context.Context, etcd clientv3.KV) error {
 	return nil
 }
 
+// WriteRestored is Write for a restore. The backup of a confined deployment stays confined, even at its own addresses.
+func (m *Mark) WriteRestored(ctx context.Context, snapshot clientv3.KV) error {
+	earlier, err := readMark(ctx, snapshot)
+	if err != nil {
+		return fmt.Errorf("read %s in the backup: %w", markKey, err)
+	}
+	if earlier != nil && earlier.HasEntered {
+		m.InPlace = false
+	}
+	return m.Write(ctx, snapshot)
+}
+
 func readMark(ctx context.Context, etcd clientv3.KV) (*Mark, error) {
 	got, err := etcd.Get(ctx, markKey)
 	if err != nil || len(got.Kvs) == 0 {
@@ -172,6 +184,9 @@ func (m *Member) follow(ctx context.Context) error {
 		m.Log.Warn("the restored arbiter has replaced this deployment's own, so it is not confined")
 		return m.Store.Delete(ctx, table, row, state.revision)
 	case state == nil && m.mark != nil:
+		if err := m.requireOwnArbiter(ctx); err != nil {
+			return err
+		}
 		if _, err := m.Etcd.Delete(ctx, markKey); err != nil {
 			return err
 		}
@@ -179,4 +194,16 @@ func (m *Member) follow(ctx context.Context) error {
 		m.state.Store(nil)
 	}
 	return nil
+}
+
+// requireOwnArbiter fails if the arbiter has lost its data, because the missing State is then no takeover.
+func (m *Member) requireOwnArbiter(ctx context.Context) error {
+	if m.Deployment == "" {
+		return nil
+	}
+	found, err := m.Store.Identity(ctx)
+	if err == nil && found.ID != m.Deployment {
+		return fmt.Errorf("the arbiter now has deployment %s", found.ID)
+	}
+	return err
 }
