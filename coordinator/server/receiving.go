@@ -14,6 +14,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/internal/identity"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/lastknown"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/witness"
+	"github.com/lockstep-tx/lockstep/region/arbiter"
 	"github.com/lockstep-tx/lockstep/region/eventlog"
 	"github.com/lockstep-tx/lockstep/region/replica"
 	"github.com/lockstep-tx/lockstep/region/slot"
@@ -35,12 +36,16 @@ func (s *Server) openLastKnown(ctx context.Context) (err error) {
 	return err
 }
 
-// knownSeals returns replica.Config.KnownSeals.
-func (s *Server) knownSeals(deployment string) func(int, slot.Epoch) ([]slot.Seal, bool) {
+// knownSeals returns replica.Config.KnownSeals. With two regions, a failover has frozen the only other journal. A third region
+// may have missed the failover, and would accept events after its seal, so it waits for the arbiter.
+func (s *Server) knownSeals(deployment string, regions func() arbiter.Deployment) func(int, slot.Epoch) ([]slot.Seal, bool) {
 	if s.lastKnown == nil {
 		return nil
 	}
 	return func(n int, epoch slot.Epoch) ([]slot.Seal, bool) {
+		if now := regions(); len(now.Members()) > 2 {
+			return nil, false
+		}
 		return s.lastKnown.SealsBefore(deployment, n, epoch)
 	}
 }
@@ -65,7 +70,7 @@ func (s *Server) rememberArbiter(ctx context.Context) {
 func (s *Server) receiveMeanwhile(ctx context.Context) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var receiving sync.WaitGroup
-	if s.lastKnown != nil && s.lastKnown.Deployment != nil {
+	if s.lastKnown != nil && s.lastKnown.Deployment != nil && len(s.lastKnown.Deployment.Regions.Members()) == 2 {
 		receiving.Go(func() {
 			select {
 			case <-time.After(receiveAfter):
@@ -101,8 +106,9 @@ func (s *Server) receive(ctx context.Context, known *lastknown.Deployment) error
 	}
 	service, err := replica.New(replica.Config{
 		Region: s.cfg.Region, Index: known.Regions.Index(s.cfg.Region), Journal: s.journal, Partitions: file.Partitions, Peers: peers, Log: s.log,
-		Kafka: eventlog.Options{Deployment: known.Identity.ID}, HTTP: s.peerClient(), KnownSeals: s.knownSeals(known.Identity.ID),
-		Seals: func(context.Context, int) ([]slot.Seal, error) { return nil, errors.New(health.WaitingForArbiter) },
+		Kafka: eventlog.Options{Deployment: known.Identity.ID}, HTTP: s.peerClient(),
+		KnownSeals: s.knownSeals(known.Identity.ID, func() arbiter.Deployment { return known.Regions }),
+		Seals:      func(context.Context, int) ([]slot.Seal, error) { return nil, errors.New(health.WaitingForArbiter) },
 	})
 	if err != nil {
 		return err

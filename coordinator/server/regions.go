@@ -206,7 +206,7 @@ func (s *Server) buildRegions() error {
 		Applies: s.applies, Log: s.log,
 	})
 	cfg.Durable, cfg.Cut, cfg.Advanced = r.applier.Told, r.applier.Back, r.applier.Wake
-	cfg.KnownSeals = s.knownSeals(r.identity.ID)
+	cfg.KnownSeals = s.knownSeals(r.identity.ID, r.place.Deployment)
 	cfg.RecordFormat = func() int { return commonRecordFormat(s.runner.View()) }
 	r.replica, err = replica.New(cfg)
 	if err != nil {
