@@ -74,7 +74,7 @@ func TestRecoveryFinishesAfterAFailoverAndItsReverse(t *testing.T) {
 	p.recoverRegion(0, "region east has recovered", "east", "--wait", "30s")
 	p.awaitSpent(300)
 	p.recoverRegion(0, "because of --keep-finished", "west", "--wait", "30s")
-	if status := runCLI(t, 0, "", "region", "status", "--context", p.file); strings.Contains(status, "CRITICAL") {
+	if status := runCLI(t, 0, "", "region", "status", "--context", p.file); strings.Contains(status, "CRITICAL") || strings.Contains(status, " is failing") {
 		t.Errorf("the status is still critical:\n%s", status)
 	}
 	p.payIn("west", "afterwards", 400)

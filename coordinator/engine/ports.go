@@ -102,6 +102,8 @@ type Member struct {
 	RecordFormat int `json:"record_format,omitempty"`
 	// WitnessesDatabases means that the member checks the participants' databases, and confirms announcements about them.
 	WitnessesDatabases bool `json:"witnesses_databases,omitempty"`
+	// EnrolsProcesses means that the member adds each participant's process that it admits to the database's roster.
+	EnrolsProcesses bool `json:"enrols_processes,omitempty"`
 }
 
 // View is what is known of the region's coordinators. It may be old: it prompts, it never proves.

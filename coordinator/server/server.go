@@ -263,6 +263,7 @@ func (s *Server) build(ctx context.Context) error {
 	s.onClose(func() error { s.peers.Close(); return nil })
 	s.member = engine.Member{ID: c.Region + "-" + uuid.NewString()[:8], HTTP: s.listen.http.Addr().String(), GRPC: s.listen.grpc.Addr().String(), Admin: s.listen.admin.Addr().String()}
 	s.member.PublishesHeldSlots = true
+	s.member.EnrolsProcesses = true
 	s.member.WitnessesDatabases = s.databases != nil
 	s.member.RecordFormat = format.Record.Version
 	if c.AdvertiseGrpc != "" {

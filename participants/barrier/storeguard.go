@@ -138,5 +138,8 @@ func (g *storeGuard) commit(ctx context.Context, tx *sqlconn.Tx, wrote bool) err
 		return laneError(err)
 	}
 	g.Committed(l)
+	if g.b.kind == PostgreSQL {
+		g.ShowRunning(ctx, rosterTable{storeTable{g.b}})
+	}
 	return nil
 }

@@ -8,6 +8,7 @@ import (
 	"crypto/rand"
 	"database/sql"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net/http"
@@ -171,6 +172,12 @@ func TestARestartedServerServesWithoutARegionOnlyIfItsProcessesVouch(t *testing.
 		}, storecheck.Behind},
 		"promoted at the same address": {func(r *restarts) { r.westPays(); r.restart("touch standby.signal"); r.promote() }, storecheck.NewServer},
 		"a process has just ended":     {func(r *restarts) { r.westPays(); r.endAProcess(); r.restart("true") }, storecheck.NewServer},
+		"west has an older coordinator": {func(r *restarts) {
+			_, err := r.witnesses["west"].Etcd.Put(r.t.Context(), etcdstore.Prefix+"member/old", `{"id":"old"}`)
+			must(r.t, errors.Join(err, r.witnesses["east"].Consult(r.t.Context())))
+			r.westPays()
+			r.restart("true")
+		}, storecheck.NewServer},
 		"a process ended earlier": {func(r *restarts) {
 			r.endAProcess()
 			r.prune("1")
@@ -201,7 +208,20 @@ func TestARestartedServerServesWithoutARegionOnlyIfItsProcessesVouch(t *testing.
 				}
 				return inARow == 5
 			})
+			if binding := r.witnesses["east"].Bindings()[participantstore.Site{Region: "east", Database: "bank"}]; c.want == "" && binding.Token == nil {
+				t.Error("the arbiter has no token of the restarted server")
+			}
 		})
+	}
+}
+
+func TestAProcessThatNoCheckReachesShowsThatItCommits(t *testing.T) {
+	t.Parallel()
+	r := newRestarts(t)
+	const notes = "SELECT string_agg(detail, ',' ORDER BY name) FROM dtm_barrier.lockstep_store WHERE name LIKE 'process-%'"
+	for range 2 {
+		before := r.sql(notes)
+		eventually(t, "a note changes", func() bool { return r.pays("west") && r.sql(notes) != before })
 	}
 }
 

@@ -52,12 +52,13 @@ func (w *Witness) RegionPositions(ctx context.Context) ([]Knowledge, error) {
 	if err != nil {
 		return nil, err
 	}
-	partial := partiallyEntered(stored)
+	partial, allEnrol := partiallyEntered(stored), w.allEnrol(ctx)
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	all := w.knowledge()
 	for i, k := range all {
 		all[i].PartialEntry = k.PartialEntry || slices.Contains(partial, k.ID)
+		all[i].AllEnrol = allEnrol
 		all[i].Implies = w.known[k.ID].redundantLanes()
 	}
 	return all, nil
@@ -140,6 +141,9 @@ func (w *Witness) consult(ctx context.Context) (consultation, error) {
 	all.Wait()
 	result.reports = append(result.reports, own...)
 	result.complete = err == nil && len(result.answeredAt) == len(others)
+	if result.complete {
+		w.hasOlderPeer.Store(slices.ContainsFunc(result.reports, func(k Knowledge) bool { return !k.AllEnrol }))
+	}
 	w.noteUnforked(result, began)
 	return result, err
 }

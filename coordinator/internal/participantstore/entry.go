@@ -109,6 +109,8 @@ func (w *Witness) enter(ctx context.Context, id, endpoint, challenge string) (en
 	case err != nil:
 	case mustWait(report):
 		err = w.requireTokenKnown(ctx, token, missing)
+	case w.mayBeCopy(report): // It was vouched for. If it is a clone, the silent regions must refuse its original.
+		err = w.storeToken(ctx, token)
 	case enrols && hasRoster && home != w.Region && len(missing[home]) > 0: // That region relies on the roster, so it must notice a rollback of it.
 		err = w.storeToken(ctx, token)
 	}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/coordinator/store/etcdstore"
 	"github.com/lockstep-tx/lockstep/region/storecheck"
 )
 
@@ -31,6 +32,26 @@ type sightings struct {
 // errNoRoster means that a process cannot be retired. No other may be then, because its row is unknown.
 var errNoRoster = errors.New("one of its processes has an older SDK, or cannot use the database")
 
+// allEnrol reports whether every coordinator of this region is known to keep the roster.
+func (w *Witness) allEnrol(ctx context.Context) bool {
+	for _, cluster := range w.clusters() {
+		if cluster == nil {
+			return false
+		}
+		_, members, err := etcdstore.Holders(ctx, cluster, 0, 0)
+		if err != nil {
+			w.Log.Debug("could not read the releases of the region's coordinators", "err", err)
+			return false
+		}
+		for _, member := range members {
+			if !member.EnrolsProcesses {
+				return false
+			}
+		}
+	}
+	return true
+}
+
 // sample checks the database on new connections, to reach each process, until isDone accepts a roster.
 func (w *Witness) sample(ctx context.Context, endpoint, action string, roster *storecheck.Roster, isDone func(*storecheck.Roster) bool) error {
 	ctx = context.WithValue(context.WithValue(ctx, ownConnectionKey{}, true), meetingKey{}, true)
@@ -45,7 +66,7 @@ func (w *Witness) sample(ctx context.Context, endpoint, action string, roster *s
 
 // vouchedServer returns the server of a report if it has only restarted and has every acknowledged commit, and "" otherwise.
 func (w *Witness) vouchedServer(ctx context.Context, endpoint string, report storecheck.Report) string {
-	if !w.mayBeCopy(report) || report.Roster == nil || !report.Roster.Restarted || report.Identity.Region != w.Region {
+	if !w.mayBeCopy(report) || report.Roster == nil || !report.Roster.Restarted || report.Identity.Region != w.Region || w.hasOlderPeer.Load() {
 		return ""
 	}
 	ctx, cancel := context.WithTimeout(ctx, consultTimeout)
@@ -104,7 +125,7 @@ func (w *Witness) pruneRoster(ctx context.Context, id, endpoint string, roster *
 		roster = latest
 		return len(w.silentProcesses(id, roster, searchEvery)) == 0
 	}
-	if allAnswer(roster) || !w.beginSearch(id) {
+	if allAnswer(roster) || w.hasOlderPeer.Load() || !w.beginSearch(id) {
 		return nil
 	}
 	if err := w.sample(ctx, endpoint, storecheck.DoCheck, roster, allAnswer); errors.Is(err, errNoRoster) {

@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"net/http"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -56,6 +57,8 @@ type Witness struct {
 	// consulting runs one consultation for each challenge.
 	consulting singleflight.Group
 	caughtUp   sync.Once
+	// hasOlderPeer means that at the last complete consultation, a coordinator could admit a process without enrolling it.
+	hasOlderPeer atomic.Bool
 
 	mu sync.Mutex
 	// bindings is replaced, never changed.
@@ -146,6 +149,8 @@ type Knowledge struct {
 	PartialEntry bool `json:"partial_entry,omitempty"`
 	// UnforkedMillis is when every region last reported no partial entry. It is stored only together with a new position.
 	UnforkedMillis int64 `json:"unforked_ms,omitempty"`
+	// AllEnrol means that every coordinator of the region keeps the roster. It is never stored.
+	AllEnrol bool `json:"all_enrol,omitempty"`
 	// hearing is set in the answer to an announcement, and is never stored.
 	hearing
 }

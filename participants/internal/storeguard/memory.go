@@ -61,6 +61,8 @@ type confirmation struct {
 	order int
 	// recordedAt is when the process last wrote this challenge's row.
 	recordedAt time.Time
+	// shownAt is when it last answered a check, or wrote a note instead.
+	shownAt time.Time
 	// wasLeft means that the process has turned to a restarted server, and never uses this one again. committing counts its commits in flight on this one.
 	wasLeft    bool
 	committing int

@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"log/slog"
 	"maps"
 	"slices"
 	"time"
@@ -76,6 +77,7 @@ func (r *request) roster(ctx context.Context, problem *storecheck.Problem, mayVo
 	own := r.m.reached(here, r.Found, false)
 	roster := &storecheck.Roster{Processes: maps.Clone(vouchedFor), Own: own.challenge}
 	if r.Found.admitted() {
+		r.showAfter(0)
 		return roster, r.keepRow(ctx, table, here, own, len(vouchedFor) > 1)
 	}
 	if roster.Restarted, err = r.isRestarted(ctx, table); err != nil || !roster.Restarted || !mayVouch {
@@ -156,6 +158,36 @@ func (r *request) vouch(ctx context.Context, table RosterTable, here connection,
 		vouchedFor[name] = found.serverHash()
 	}
 	return nil
+}
+
+// ShowRunning follows a commit. It keeps a process from being retired that takes calls, but that no check reaches.
+func (c *Check) ShowRunning(ctx context.Context, table RosterTable) {
+	if c.Found.Identity.Region == "" {
+		return
+	}
+	process, isDue := c.showAfter(2 * noteEvery)
+	if !isDue {
+		return
+	}
+	go func() { // The caller may still hold the pool's last connection.
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), noteEvery)
+		defer cancel()
+		if err := table.SetNote(ctx, process, randomName()); err != nil {
+			slog.Warn("this process could not show that it runs, so a coordinator may have to admit it again", "err", err)
+		}
+	}()
+}
+
+// showAfter records that this process shows itself now, unless it has done so within a period.
+func (c *Check) showAfter(period time.Duration) (process string, isDue bool) {
+	c.m.mu.Lock()
+	defer c.m.mu.Unlock()
+	state := c.m.connections[connection{c.Found.Identity.ID, c.Found.Server}]
+	if state == nil || time.Since(state.shownAt) < period {
+		return "", false
+	}
+	state.shownAt = time.Now()
+	return state.challenge, true
 }
 
 func (m *Memory) noteRecorded(at connection, challenge string) {
