@@ -147,7 +147,10 @@ func (j *Journal) cut(ctx context.Context, tx *sql.Tx, origin, n int, m *Mark, s
 	}
 	epoch := seal.Epoch // of the last event that stays
 	// Trim may have deleted all events of a later epoch.
-	later := m != nil && m.Epoch > uint64(seal.Epoch)
+	later, err := j.hasReceivedLaterEpoch(ctx, tx, origin, n, m, seal)
+	if err != nil {
+		return nil, "", err
+	}
 	for i := range events {
 		e := &events[i]
 		switch {

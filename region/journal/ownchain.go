@@ -89,9 +89,12 @@ func (j *Journal) ResumeOwnChain(ctx context.Context, n int, seal *slot.Seal, sh
 				return err
 			}
 			if forked {
-				if err := j.removeFork(ctx, tx, n, seal, shared); err != nil {
-					return err
-				}
+				err = j.removeFork(ctx, tx, n, seal, shared)
+			} else {
+				err = j.requireNotPublishedPast(ctx, tx, origin, n, shared)
+			}
+			if err != nil {
+				return err
 			}
 			m := marks[n]
 			m.Head, m.Epoch, m.Stopped = shared, 0, ""
@@ -103,6 +106,27 @@ func (j *Journal) ResumeOwnChain(ctx context.Context, n int, seal *slot.Seal, sh
 		return fmt.Errorf("resume the own chain of slot %d after event %d in the journal at %s: %w", n, shared.Seq, j.where, err)
 	}
 	return nil
+}
+
+// requireNotPublishedPast fails if a seed has advanced the chain since its caller read it. The skipped events cannot be fetched again.
+func (j *Journal) requireNotPublishedPast(ctx context.Context, tx *sql.Tx, origin, n int, head record.Head) error {
+	var published uint64
+	err := tx.QueryRowContext(ctx, j.d.bind("SELECT coalesce(max(seq), 0) FROM lockstep_published WHERE origin = ? AND slot = ?"), origin, n).Scan(&published)
+	if err == nil && published > head.Seq {
+		return fmt.Errorf("the chain has advanced to event %d meanwhile", published)
+	}
+	return err
+}
+
+// hasReceivedLaterEpoch reports whether a chain's watermark is in an epoch after a seal. m is nil for an own chain, which has a
+// watermark only if it was regained or seeded. A seed writes the cut's row too, so that row's lock orders the two.
+func (j *Journal) hasReceivedLaterEpoch(ctx context.Context, tx *sql.Tx, origin, n int, m *Mark, seal *slot.Seal) (bool, error) {
+	if m != nil {
+		return m.Epoch > uint64(seal.Epoch), nil
+	}
+	var epoch uint64
+	err := tx.QueryRowContext(ctx, j.d.bind("SELECT coalesce(max(epoch), 0) FROM lockstep_watermark WHERE origin = ? AND slot = ?"), origin, n).Scan(&epoch)
+	return epoch > uint64(seal.Epoch), err
 }
 
 func (j *Journal) removeFork(ctx context.Context, tx *sql.Tx, n int, seal *slot.Seal, shared record.Head) error {

@@ -92,3 +92,24 @@ func TestARepeatedCutKeepsThePositionOfAnExpiredLaterEpoch(t *testing.T) {
 		}
 	})
 }
+
+func TestAHandBackThatASeedOvertakesLowersNoPosition(t *testing.T) {
+	onEach(t, func(t *testing.T, url string) {
+		ctx, j, f := t.Context(), open(t, url), forcedAt(4)
+		j.own.Store(2)
+		end := Mark{Origin: 2, Slot: f.n, Epoch: 302, Head: f.again[len(f.again)-1].Head}
+		goal := SeedState{Ends: []Mark{end}}
+		s, err := j.BeginSeed(ctx, 2, goal, map[int][]slot.Seal{f.n: {f.seal}})
+		succeed(t, err)
+		succeed(t, s.Finish(ctx, goal))
+
+		if j.ResumeOwnChain(ctx, f.n, slot.SealOf(302, end.Head.Seq, end.Head.Chain[:]), f.old[3].Head, false) == nil {
+			t.Error("the chain was resumed before the seed's position")
+		}
+		_, err = j.Cut(ctx, f.n, f.seal)
+		succeed(t, err)
+		if published, err := j.Published(ctx, 2); err != nil || published[0].Head != end.Head {
+			t.Errorf("published %+v, want event %d: %v", published, end.Head.Seq, err)
+		}
+	})
+}
