@@ -266,11 +266,15 @@ func (d *deployment) openAccounts() {
 		*into = append(*into, id)
 		d.opened += deposit
 		for _, r := range d.names {
-			resp, err := http.Post(d.wallet[r]+"/accounts", "application/json", strings.NewReader(fmt.Sprintf(`{"id":%q,"balance":%d}`, id, deposit)))
-			if err != nil {
-				d.t.Fatal(err)
-			}
-			resp.Body.Close()
+			var resp *http.Response
+			eventually(d.t, 30*time.Second, "the new wallet in "+r+" no longer asks for a repeat", func() bool {
+				var err error
+				if resp, err = http.Post(d.wallet[r]+"/accounts", "application/json", strings.NewReader(fmt.Sprintf(`{"id":%q,"balance":%d}`, id, deposit))); err != nil {
+					d.t.Fatal(err)
+				}
+				resp.Body.Close()
+				return resp.StatusCode != http.StatusServiceUnavailable
+			})
 			if resp.StatusCode != http.StatusOK {
 				d.t.Fatalf("open %s in %s: %s", id, r, resp.Status)
 			}

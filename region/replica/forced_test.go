@@ -178,7 +178,13 @@ func TestAFrozenSlotWaitsForItsSealAndWhatIsLateDiverges(t *testing.T) {
 		west.chainIs(east.index, n, all)
 		west.diverged(east.index, n, old[6:])
 		west.quietly()
-		if counted(t, west, "lockstep_replication_diverged_total") < 10 || strings.Count(west.logs.String(), "come after the forced seal") != 1 {
+		eventually(t, "the repeated events are counted", func() string { // They change no row, so they may still be in Kafka.
+			if n := counted(t, west, "lockstep_replication_diverged_total"); n < 10 {
+				return fmt.Sprint(n)
+			}
+			return ""
+		})
+		if strings.Count(west.logs.String(), "come after the forced seal") != 1 {
 			t.Fatal("it was not told once that events diverge")
 		}
 	})
