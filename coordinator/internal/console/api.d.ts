@@ -44,6 +44,7 @@ interface AdminMemberStatus {
   publishes_held_slots?: boolean;
   record_format?: number;
   witnesses_databases?: boolean;
+  enrols_processes?: boolean;
   slots: number;
 }
 
