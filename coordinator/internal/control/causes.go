@@ -158,7 +158,9 @@ func rootCauses(issues []Issue) []int {
 				continue
 			}
 			isCause := func(c int) bool {
-				return explains(&issues[c], effect) && (issues[c].mayFailPayments() || !effect.Critical)
+				// A failed-over region has failed requests until its failover. It explains none that still fail.
+				wasUntilFailover := effect.hasEnded && issues[c].Part.Kind == health.Region
+				return explains(&issues[c], effect) && (issues[c].mayFailPayments() || !effect.Critical || wasUntilFailover)
 			}
 			if at := slices.IndexFunc(earlier, isCause); at >= 0 {
 				roots[i] = roots[earlier[at]]

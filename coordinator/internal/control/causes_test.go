@@ -108,3 +108,12 @@ func TestARestartIsNotCritical(t *testing.T) {
 		}
 	}
 }
+
+func TestAFailedOverRegionExplainsOnlyFailuresThatHaveEnded(t *testing.T) {
+	for hasEnded, want := range map[bool]health.Kind{true: health.Region, false: partClients} {
+		got := arrange([]Issue{{Part: Part{Kind: health.Region, Region: "west"}}, {Part: Part{Kind: partClients, Region: "east"}, Critical: true, hasEnded: hasEnded}})
+		if got[0].Part.Kind != want {
+			t.Errorf("ended %t: the headline is about %s", hasEnded, got[0].Part)
+		}
+	}
+}

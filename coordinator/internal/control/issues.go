@@ -30,6 +30,9 @@ type Issue struct {
 	FailingMillis int64 `json:"failing_ms,omitempty"`
 	// Clients says how many requests are affected. Only the first issue has it.
 	Clients string `json:"clients,omitempty"`
+
+	// hasEnded means that the issue only counts recent failures.
+	hasEnded bool
 }
 
 const liftRunbook = "runbooks/arbiter-lost.md#lift-the-bound"

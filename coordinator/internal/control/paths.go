@@ -44,13 +44,15 @@ func (l *issueList) addPaths(regions []Region) {
 		impact.Effect = "No failed component explains this." + commonCallee(failing)
 	}
 	for _, path := range failing {
-		if path.ProbeError == "" && millis(path.LastFailureMillis) >= justEnded {
+		hasEnded := path.ProbeError == "" && millis(path.LastFailureMillis) >= justEnded
+		if hasEnded {
 			impact.Effect = strings.TrimSpace(fmt.Sprintf("%s The last failure was %v ago. Without another, this clears automatically within %v of it.",
 				impact.Effect, millis(path.LastFailureMillis).Round(time.Second), paths.Window))
 		}
 		issue := l.addImpact(rankPaths, impact, Action{Kind: VerifyRegions}, "%s: %s", text.Escape(path.String()), text.ShortenCause(path.Problem(paths.Linger), 400))
 		issue.Part = Part{Kind: health.Kind(path.Kind), From: path.Entry, Region: path.Home, Name: text.Escape(path.Participant)}
 		issue.FailingMillis = path.FailingMillis
+		issue.hasEnded = hasEnded
 		impact.Effect = "" // The first issue says it for all.
 	}
 	l.addWaits(regions)
