@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"os/exec"
 	"slices"
 	"time"
 
@@ -58,7 +59,15 @@ func (p *player) doRoutineWork(ctx context.Context, f Fault, region *proc.Region
 		return p.restart(ctx, f, func() error { return region.Database.StopPostgres(ctx) }, func() error { return p.startDatabase(ctx, region) })
 	}
 	node := map[string]*proc.Node{restartCoordinator: region.Coordinators[0], restartService: region.Wallet, restartKafka: region.Broker}[f.Kind]
-	return p.restart(ctx, f, func() error { return p.terminate(ctx, node) }, node.Launch) // An enclosing fault may keep it from becoming ready.
+	stop := func() error {
+		err := p.terminate(ctx, node)
+		const jvmAfterSIGTERM = 143
+		if exit, hasExited := errors.AsType[*exec.ExitError](err); hasExited && f.Kind == restartKafka && exit.ExitCode() == jvmAfterSIGTERM {
+			return nil
+		}
+		return err
+	}
+	return p.restart(ctx, f, stop, node.Launch) // An enclosing fault may keep it from becoming ready.
 }
 
 // restart keeps a server stopped only for the faults that overlap it.
