@@ -56,6 +56,13 @@ func TestOnlyACurrentReplicaIsSeededWithTheTimeOfItsBackup(t *testing.T) {
 			if got, err := db.readIdentity(ctx); err != nil || got.IntactMillis != 3000 {
 				t.Errorf("a standby that stopped at 3000 became %+v, %v", got, err)
 			}
+
+			must(t, db.exec(ctx, "ALTER TABLE "+table+" ADD commits bigint"))
+			must(t, db.writeIdentity(ctx, storecheck.Identity{ID: "a", Deployment: "live"}))
+			must(t, db.markStore(ctx, "restore-1", "live-staging"))
+			if got, err := db.readIdentity(ctx); err != nil || got.Deployment != "live-staging" {
+				t.Errorf("a copy's database became %+v, %v", got, err)
+			}
 		})
 	}
 }
