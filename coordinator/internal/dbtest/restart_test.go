@@ -178,6 +178,15 @@ func TestARestartedServerServesWithoutARegionOnlyIfItsProcessesVouch(t *testing.
 			r.westPays()
 			r.restart("true")
 		}, storecheck.NewServer},
+		"east's coordinator has not heard west since its start": {func(r *restarts) {
+			r.westPays()
+			must(r.t, r.witnesses["east"].Save(r.t.Context()))
+			w := &participantstore.Witness{Dependencies: r.witnesses["east"].Dependencies}
+			w.Participants = &http.Client{Transport: w.Transport(http.DefaultTransport)}
+			must(r.t, w.Open(r.t.Context()))
+			r.witnesses["east"] = w
+			r.restart("true")
+		}, storecheck.NewServer},
 		"a process ended earlier": {func(r *restarts) {
 			r.endAProcess()
 			r.prune("1")
@@ -218,8 +227,12 @@ func TestARestartedServerServesWithoutARegionOnlyIfItsProcessesVouch(t *testing.
 func TestAProcessThatNoCheckReachesShowsThatItCommits(t *testing.T) {
 	t.Parallel()
 	r := newRestarts(t)
-	const notes = "SELECT string_agg(detail, ',' ORDER BY name) FROM dtm_barrier.lockstep_store WHERE name LIKE 'process-%'"
-	for range 2 {
+	const rows = " FROM dtm_barrier.lockstep_store WHERE name LIKE 'process-%'"
+	const notes = "SELECT coalesce(string_agg(detail, ',' ORDER BY name), '')" + rows
+	for _, isEnrolled := range []bool{true, true, false} {
+		if !isEnrolled { // An older coordinator adds no row.
+			r.sql("DELETE" + rows + " RETURNING name")
+		}
 		before := r.sql(notes)
 		eventually(t, "a note changes", func() bool { return r.pays("west") && r.sql(notes) != before })
 	}

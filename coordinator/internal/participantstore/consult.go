@@ -142,7 +142,7 @@ func (w *Witness) consult(ctx context.Context) (consultation, error) {
 	result.reports = append(result.reports, own...)
 	result.complete = err == nil && len(result.answeredAt) == len(others)
 	if result.complete {
-		w.hasOlderPeer.Store(slices.ContainsFunc(result.reports, func(k Knowledge) bool { return !k.AllEnrol }))
+		w.allPeersEnrol.Store(!slices.ContainsFunc(result.reports, func(k Knowledge) bool { return !k.AllEnrol }))
 	}
 	w.noteUnforked(result, began)
 	return result, err

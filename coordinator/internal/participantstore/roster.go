@@ -66,7 +66,7 @@ func (w *Witness) sample(ctx context.Context, endpoint, action string, roster *s
 
 // vouchedServer returns the server of a report if it has only restarted and has every acknowledged commit, and "" otherwise.
 func (w *Witness) vouchedServer(ctx context.Context, endpoint string, report storecheck.Report) string {
-	if !w.mayBeCopy(report) || report.Roster == nil || !report.Roster.Restarted || report.Identity.Region != w.Region || w.hasOlderPeer.Load() {
+	if !w.mayBeCopy(report) || report.Roster == nil || !report.Roster.Restarted || report.Identity.Region != w.Region || !w.allPeersEnrol.Load() {
 		return ""
 	}
 	ctx, cancel := context.WithTimeout(ctx, consultTimeout)
@@ -125,7 +125,7 @@ func (w *Witness) pruneRoster(ctx context.Context, id, endpoint string, roster *
 		roster = latest
 		return len(w.silentProcesses(id, roster, searchEvery)) == 0
 	}
-	if allAnswer(roster) || w.hasOlderPeer.Load() || !w.beginSearch(id) {
+	if allAnswer(roster) || !w.allPeersEnrol.Load() || !w.beginSearch(id) {
 		return nil
 	}
 	if err := w.sample(ctx, endpoint, storecheck.DoCheck, roster, allAnswer); errors.Is(err, errNoRoster) {

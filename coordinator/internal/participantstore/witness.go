@@ -57,8 +57,8 @@ type Witness struct {
 	// consulting runs one consultation for each challenge.
 	consulting singleflight.Group
 	caughtUp   sync.Once
-	// hasOlderPeer means that at the last complete consultation, a coordinator could admit a process without enrolling it.
-	hasOlderPeer atomic.Bool
+	// allPeersEnrol means that a consultation was complete, and that the last such one found no coordinator of an older release.
+	allPeersEnrol atomic.Bool
 
 	mu sync.Mutex
 	// bindings is replaced, never changed.

@@ -172,7 +172,8 @@ func (c *Check) ShowRunning(ctx context.Context, table RosterTable) {
 	go func() { // The caller may still hold the pool's last connection.
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), noteEvery)
 		defer cancel()
-		if err := table.SetNote(ctx, process, randomName()); err != nil {
+		// An older coordinator has admitted it without a row. A standing only rises, so a retired process stays retired.
+		if err := errors.Join(table.Raise(ctx, process, Enrolled), table.SetNote(ctx, process, randomName())); err != nil {
 			slog.Warn("this process could not show that it runs, so a coordinator may have to admit it again", "err", err)
 		}
 	}()
