@@ -28,7 +28,7 @@ func TestOnlyTheOriginalsSuccessorIsNotConfined(t *testing.T) {
 		"an older backup":                     {&Mark{}, &State{}, false, true},
 		"a restart of a confined coordinator": {&Mark{HasEntered: true}, &State{}, true, true},
 		"a single region's copy":              {&Mark{IsCopy: true}, nil, false, true},
-		"a restart after a takeover":          {&Mark{IsCopy: true, HasEntered: true}, nil, true, false},
+		"a restart on a reset arbiter":        {&Mark{HasEntered: true}, nil, true, true},
 	} {
 		if got, err := isConfined(c.mark, c.state, own, c.hasServed); got != c.want || err != nil {
 			t.Errorf("%s is confined: %v, %v", name, got, err)
@@ -60,18 +60,46 @@ func TestATakeoverCoversOnlyItsAddress(t *testing.T) {
 	}
 }
 
-func TestNeitherARestoreInPlaceNorAnEmptyArbiterEndsAConfinement(t *testing.T) {
-	must := func(err error) {
+func newMember(t *testing.T, deployment string) (m *Member, must func(error)) {
+	must = func(err error) {
 		t.Helper()
 		if err != nil {
 			t.Fatal(err)
 		}
 	}
-	ctx := t.Context()
-	etcd, err := etcdstore.StartEmbedded(ctx, t.TempDir())
+	etcd, err := etcdstore.StartEmbedded(t.Context(), t.TempDir())
 	must(err)
 	t.Cleanup(func() { must(etcd.Close()) })
-	m := &Member{Etcd: etcd.Client(), Store: arbiter.New(etcd.Client(), nil), Log: slog.New(slog.DiscardHandler), Deployment: "staging"}
+	return &Member{Etcd: etcd.Client(), Store: arbiter.New(etcd.Client(), nil), Log: slog.New(slog.DiscardHandler), Deployment: deployment}, must
+}
+
+func TestACopyThatHasLostItsStateIsConfinedUntilATakeover(t *testing.T) {
+	ctx := t.Context()
+	m, must := newMember(t, "")
+	must((&Mark{Token: "first", IsCopy: true, HasEntered: true}).Write(ctx, m.Etcd))
+	must((&Mark{Token: "second", InPlace: true}).WriteRestored(ctx, m.Etcd))
+	must(m.Enter(ctx, false))
+	if m.State() == nil {
+		t.Fatal("the restore of the copy's own backup has ended it")
+	}
+	_, err := m.Etcd.Delete(ctx, Key)
+	must(err)
+	must(m.follow(ctx))
+	if stored, err := Read(ctx, m.Store); m.State() == nil || stored == nil {
+		t.Fatalf("the loss of the state has ended it: %v", err)
+	}
+	must(Takeover{All: true}.Apply(ctx, m.Store))
+	restarted := &Member{Etcd: m.Etcd, Store: m.Store, Log: m.Log}
+	must(restarted.Enter(ctx, true))
+	must(m.follow(ctx))
+	if m.State() != nil || restarted.State() != nil {
+		t.Errorf("after the takeover, a running coordinator has %v, and a restarted one %v", m.State(), restarted.State())
+	}
+}
+
+func TestNeitherARestoreInPlaceNorAnEmptyArbiterEndsAConfinement(t *testing.T) {
+	ctx := t.Context()
+	m, must := newMember(t, "staging")
 	must((&State{}).write(ctx, m.Store))
 	must((&Mark{HasEntered: true}).Write(ctx, m.Etcd))
 	must((&Mark{InPlace: true}).WriteRestored(ctx, m.Etcd))
@@ -79,7 +107,7 @@ func TestNeitherARestoreInPlaceNorAnEmptyArbiterEndsAConfinement(t *testing.T) {
 	if m.State() == nil {
 		t.Fatal("the restore has ended it")
 	}
-	_, err = m.Etcd.Delete(ctx, Key)
+	_, err := m.Etcd.Delete(ctx, Key)
 	must(err)
 	if err := m.follow(ctx); m.State() == nil {
 		t.Errorf("the empty arbiter has ended it: %v", err)

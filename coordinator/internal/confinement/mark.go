@@ -3,6 +3,7 @@ package confinement
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -32,7 +33,7 @@ type Mark struct {
 	InPlace bool `json:"in_place,omitempty"`
 	// Arbiter is the etcd cluster of the original's arbiter, or 0 if there is none or it is unknown.
 	Arbiter uint64 `json:"arbiter,string,omitempty"`
-	// HasEntered means that the State has been written, so that its absence is a takeover.
+	// HasEntered means that the region has been confined. It stays so until its token is released.
 	HasEntered bool `json:"entered,omitempty"`
 }
 
@@ -56,6 +57,9 @@ func (m *Mark) WriteRestored(ctx context.Context, snapshot clientv3.KV) error {
 	}
 	if earlier != nil && earlier.HasEntered {
 		m.InPlace = false
+		if m.Arbiter == 0 { // No arbiter keeps the State of a single region.
+			m.IsCopy = m.IsCopy || earlier.IsCopy
+		}
 	}
 	return m.Write(ctx, snapshot)
 }
@@ -71,7 +75,7 @@ func readMark(ctx context.Context, etcd clientv3.KV) (*Mark, error) {
 
 var errOriginalsArbiter = errors.New("this region was restored as a copy, but its regions file leads to the original's arbiter; nothing was changed. Restore an arbiter for the copy")
 
-// isConfined decides for a starting coordinator. mark and state may be nil. hasServed means that its etcd continues where it last served.
+// isConfined decides for a starting coordinator that was not released. mark and state may be nil. hasServed means that its etcd continues where it last served.
 func isConfined(mark *Mark, state *State, cluster uint64, hasServed bool) (bool, error) {
 	switch {
 	case mark != nil && mark.IsCopy && mark.Arbiter == cluster:
@@ -87,7 +91,7 @@ func isConfined(mark *Mark, state *State, cluster uint64, hasServed bool) (bool,
 	}
 	// On the original's arbiter there is only one deployment, and that arbiter refuses the region's previous stores.
 	isOnAnotherArbiter := mark.Arbiter != 0 && mark.Arbiter != cluster
-	return !mark.HasEntered && (mark.IsCopy || isOnAnotherArbiter), nil
+	return mark.HasEntered || mark.IsCopy || isOnAnotherArbiter, nil
 }
 
 // Member is a coordinator's part in the confinement. Set its fields, call Enter before any request to a participant, and then Run.
@@ -122,6 +126,11 @@ func (m *Member) enter(ctx context.Context, hasServed bool) (err error) {
 	if err != nil || m.mark == nil && state == nil {
 		return err
 	}
+	if state == nil {
+		if isReleased, err := wasReleased(ctx, m.Store, m.mark.Token); err != nil || isReleased {
+			return err
+		}
+	}
 	cluster, err := m.Store.ClusterID(ctx)
 	if err != nil {
 		return err
@@ -135,6 +144,7 @@ func (m *Member) enter(ctx context.Context, hasServed bool) (err error) {
 		return fmt.Errorf("this region was restored for deployment %s, but its arbiter has %q; restore both with the same --as-copy. Nothing was changed", own, m.Deployment)
 	}
 	m.mark = cmp.Or(m.mark, &Mark{})
+	m.mark.Token = cmp.Or(m.mark.Token, "restore-"+rand.Text()) // A blank etcd needs one only for its release.
 	if err := m.join(ctx, cmp.Or(state, &State{Cluster: cluster})); err != nil {
 		return err
 	}
@@ -145,7 +155,7 @@ func (m *Member) enter(ctx context.Context, hasServed bool) (err error) {
 
 // join adds this region's token to the state, and puts that in force.
 func (m *Member) join(ctx context.Context, state *State) error {
-	if m.mark.Token != "" && !slices.Contains(state.Tokens, m.mark.Token) {
+	if !slices.Contains(state.Tokens, m.mark.Token) {
 		state.Tokens = append(state.Tokens, m.mark.Token)
 		state.IsCopy = state.IsCopy || m.mark.IsCopy
 		if err := state.write(ctx, m.Store); err != nil {
@@ -182,21 +192,38 @@ func (m *Member) follow(ctx context.Context) error {
 		return m.join(ctx, state)
 	case state != nil && !state.IsCopy: // This coordinator is the original's, or has its place. So is the arbiter that it uses.
 		m.Log.Warn("the restored arbiter has replaced this deployment's own, so it is not confined")
-		return m.Store.Delete(ctx, table, row, state.revision)
+		return state.end(ctx, m.Store)
 	case state == nil && m.mark != nil:
-		if err := m.requireOwnArbiter(ctx); err != nil {
-			return err
-		}
-		if _, err := m.Etcd.Delete(ctx, markKey); err != nil {
-			return err
-		}
-		m.mark = nil
-		m.state.Store(nil)
+		return m.followMissingState(ctx)
 	}
 	return nil
 }
 
-// requireOwnArbiter fails if the arbiter has lost its data, because the missing State is then no takeover.
+// followMissingState deletes the mark, unless this region is confined and was not released. It then writes the State again.
+func (m *Member) followMissingState(ctx context.Context) error {
+	if err := m.requireOwnArbiter(ctx); err != nil {
+		return err
+	}
+	isReleased, err := wasReleased(ctx, m.Store, m.mark.Token)
+	if err != nil {
+		return err
+	}
+	if last := m.State(); last != nil && !isReleased {
+		cluster, err := m.Store.ClusterID(ctx)
+		if err != nil {
+			return err
+		}
+		return m.join(ctx, &State{Cluster: cluster, IsCopy: last.IsCopy})
+	}
+	if _, err := m.Etcd.Delete(ctx, markKey); err != nil {
+		return err
+	}
+	m.mark = nil
+	m.state.Store(nil)
+	return nil
+}
+
+// requireOwnArbiter fails if the arbiter has lost its data, or belongs to another deployment.
 func (m *Member) requireOwnArbiter(ctx context.Context) error {
 	if m.Deployment == "" {
 		return nil

@@ -8,6 +8,7 @@ package confinement
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -22,6 +23,8 @@ const (
 	TakeOverPath = "/v1/backup/take-over"
 
 	table, row = "confinement", "state"
+	// releasedTable has a row for each token whose confinement has ended.
+	releasedTable = "confinement-released"
 	// Key is the State's key, for a restore that writes it into a snapshot.
 	Key = arbiter.Prefix + "table/" + table + "/" + row
 )
@@ -63,6 +66,22 @@ func (s *State) write(ctx context.Context, store *arbiter.Arbiter) error {
 	return err
 }
 
+// end leaves proof for each region. A missing State proves nothing, because the arbiter may have been restored again.
+func (s *State) end(ctx context.Context, store *arbiter.Arbiter) error {
+	for _, token := range s.Tokens {
+		_, err := store.Put(ctx, releasedTable, arbiter.Row{Key: token, Value: []byte("{}")})
+		if exists := errors.Is(err, arbiter.ErrChanged); err != nil && !exists {
+			return fmt.Errorf("record the end of the confinement: %w", err)
+		}
+	}
+	return store.Delete(ctx, table, row, s.revision)
+}
+
+func wasReleased(ctx context.Context, store *arbiter.Arbiter, token string) (bool, error) {
+	stored, err := store.Get(ctx, releasedTable, token)
+	return stored.Rev != 0, err
+}
+
 // Takeover is an operator's permission to call some addresses, or with All any address.
 type Takeover struct {
 	Addresses []string `json:"addresses,omitempty"`
@@ -97,7 +116,7 @@ func (t Takeover) Apply(ctx context.Context, store *arbiter.Arbiter) error {
 		return err
 	}
 	if t.All {
-		return store.Delete(ctx, table, row, s.revision)
+		return s.end(ctx, store)
 	}
 	s.Addresses = slices.Compact(slices.Sorted(slices.Values(append(s.Addresses, t.Addresses...))))
 	return s.write(ctx, store)
