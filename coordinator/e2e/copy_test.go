@@ -2,6 +2,8 @@ package e2e
 
 import (
 	"context"
+	"crypto/sha256"
+	"encoding/json"
 	"fmt"
 	"net/url"
 	"os"
@@ -67,6 +69,8 @@ func TestARestoredDeploymentLeavesProductionAloneUntilATakeover(t *testing.T) {
 		c.kill()
 	}
 	restored := d.restoreBeside(backups, "NEW ADDRESSES")
+	removeOrigin(t, backups+"/east")
+	runCLI(t, 1, "this deployment replaces it", d.backupArgs("restore", backups+"/east", "east", "--no-survivors", "--dry-run")...) // Its stores are not empty.
 	for _, c := range d.coord {
 		c.restart()
 	}
@@ -107,11 +111,37 @@ func TestACopyServesOnItsOwnDatabases(t *testing.T) {
 	}
 }
 
+// removeOrigin makes a backup look like an older release's.
+func removeOrigin(t *testing.T, location string) {
+	path := filepath.Join(location, "manifest.json")
+	stored, err := os.ReadFile(path)
+	noError(t, err)
+	var envelope struct {
+		Version  int                        `json:"version"`
+		SHA256   string                     `json:"sha256"`
+		Manifest map[string]json.RawMessage `json:"manifest"`
+	}
+	noError(t, json.Unmarshal(stored, &envelope))
+	if envelope.Manifest["origin"] == nil {
+		t.Fatalf("the manifest has no origin: %s", stored)
+	}
+	delete(envelope.Manifest, "origin")
+	manifest, err := json.Marshal(envelope.Manifest)
+	noError(t, err)
+	envelope.SHA256 = fmt.Sprintf("%x", sha256.Sum256(manifest))
+	stored, err = json.Marshal(envelope)
+	noError(t, err)
+	noError(t, os.WriteFile(path, stored, 0o600))
+}
+
 func TestASingleRegionThatIsRestoredBesideItsOriginalIsACopy(t *testing.T) {
 	t.Parallel()
 	original, b := start(t, "--embedded", "--data-dir", t.TempDir()), newBank(t)
 	location, stores := filepath.Join(t.TempDir(), "backup"), []string{"--embedded", "--data-dir", t.TempDir()}
 	runCLI(t, 0, "", slices.Concat([]string{"backup", "create", "region", location, "--admin-addr", original.addr.Admin}, original.args)...)
+	dryRun := slices.Concat([]string{"backup", "restore", "region", location, "--dry-run"}, stores)
+	runCLI(t, 0, "the original deployment still serves", dryRun...)
+	removeOrigin(t, location)
 	runCLI(t, 0, "the original deployment still serves", slices.Concat([]string{"backup", "restore", "region", location}, stores)...)
 	copied := start(t, stores...)
 	runCLI(t, 0, "", "journal", "accept-loss", "--admin-addr", copied.addr.Admin)

@@ -25,6 +25,9 @@ const (
 // AnyServer as the Server of DoAdmit admits every server, until the next DoAdmit.
 const AnyServer = "any"
 
+// CopyTokenPrefix begins the token that a restore leaves in the databases of a copy.
+const CopyTokenPrefix = "restore-copy-"
+
 // Request is an action with its arguments.
 type Request struct {
 	Do       string   `json:"do"`

@@ -37,7 +37,7 @@ func (c *restoreRegionCmd) Run(e *env) error {
 		target := backup.Target{DataDir: cfg.DataDir, JournalURL: cfg.JournalAddress(), Participants: c.ParticipantDB, SessionPooler: c.SessionPooler}
 		mode, err := c.mode(e, &l.Manifest, &target)
 		if err == nil && mode == backup.Standalone {
-			err = c.mark(e, &l.Manifest, &target)
+			err = c.mark(e, l, &target)
 		}
 		if err != nil {
 			return fmt.Errorf("%w; nothing was changed", err)
@@ -101,7 +101,10 @@ func (c *restoreRegionCmd) mode(e *env, m *backup.Manifest, target *backup.Targe
 }
 
 // mark decides whether a Standalone restore replaces its original.
-func (c *restoreRegionCmd) mark(e *env, m *backup.Manifest, target *backup.Target) (err error) {
+func (c *restoreRegionCmd) mark(e *env, l *backup.Local, target *backup.Target) (err error) {
+	if err := l.FindOrigin(e.ctx); err != nil {
+		return fmt.Errorf("find the original's coordinators in the backup: %w", err)
+	}
 	var to backup.Origin
 	if c.RegionsFile != "" {
 		o, err := c.regions().load(e)
@@ -111,7 +114,7 @@ func (c *restoreRegionCmd) mark(e *env, m *backup.Manifest, target *backup.Targe
 		to = backup.OriginOf(o.File)
 	}
 	target.CopyName = c.AsCopy
-	target.Mark, err = m.MarkFor(to, c.AsCopy != "" || m.Origin.Serves(e.ctx))
+	target.Mark, err = l.MarkFor(to, c.AsCopy != "" || l.Origin.Serves(e.ctx))
 	return err
 }
 
@@ -122,8 +125,11 @@ func (c *restoreRegionCmd) printConfinement(out *linePrinter, mark confinement.M
 		out.line("COPY: this deployment" + effect)
 	case mark.IsCopy:
 		out.line("COPY: the original deployment still serves, so this one" + effect)
-	case !mark.InPlace:
-		out.line("NEW ADDRESSES, or a backup that does not record them: if the arbiter is restored too, then until you run lockstep backup take-over, this deployment" + effect)
+	case mark.InPlace:
+		out.line("WARNING: no coordinator of the original answers from here, so this deployment replaces it, and will call its participants. " +
+			"If the original still runs, do not start this one; restore it with --as-copy.")
+	default:
+		out.line("NEW ADDRESSES: if the arbiter is restored too, then until you run lockstep backup take-over, this deployment" + effect)
 	}
 }
 

@@ -34,7 +34,7 @@ func (c *backupTakeOverCmd) Run(e *env) error {
 	if err == nil && c.Output == "json" {
 		return c.printer(e).object(takeover)
 	}
-	return (&linePrinter{e: e}).finish(err, "this deployment may now call "+takeover.String(), "")
+	return (&linePrinter{e: e}).finish(err, "this deployment may now call "+takeover.String()+"; its coordinators read that permission every 2 s", "")
 }
 
 // confine keeps a command in a restored deployment away from the original's participants.

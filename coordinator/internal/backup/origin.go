@@ -22,6 +22,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/internal/identity"
 	"github.com/lockstep-tx/lockstep/coordinator/store/etcdstore"
 	"github.com/lockstep-tx/lockstep/region/slot"
+	"github.com/lockstep-tx/lockstep/region/storecheck"
 	"github.com/lockstep-tx/lockstep/region/topology"
 )
 
@@ -52,7 +53,7 @@ func OriginOf(file *topology.File) Origin {
 	return o
 }
 
-// originOfMembers is for a region without a regions file. Its etcd does not record whether the coordinators use TLS.
+// originOfMembers is for a backup without a regions file's addresses. An etcd does not record whether the coordinators use TLS.
 func originOfMembers(ctx context.Context, etcd clientv3.KV, region string) (Origin, error) {
 	_, members, err := etcdstore.Holders(ctx, etcd, 0, slot.Count-1)
 	var urls []string
@@ -90,16 +91,30 @@ func (o Origin) Serves(ctx context.Context) bool {
 	return serves.Load()
 }
 
+// FindOrigin completes the manifest of an older release's backup with the coordinators that its snapshot lists.
+func (l *Local) FindOrigin(ctx context.Context) error {
+	if len(l.Origin.Admin) > 0 {
+		return nil
+	}
+	return l.withSnapshot(ctx, func(snapshot clientv3.KV) (err error) {
+		l.Origin, err = originOfMembers(ctx, snapshot, l.Region)
+		return err
+	})
+}
+
 // MarkFor returns the mark of a Standalone restore to some addresses. A single region has none.
 func (m *Manifest) MarkFor(to Origin, isCopy bool) (confinement.Mark, error) {
 	from := m.Origin
-	mark := confinement.Mark{Token: "restore-" + rand.Text(), IsCopy: isCopy, Arbiter: from.ArbiterCluster}
 	if !isCopy {
-		mark.InPlace = m.Deployment == "" || len(common(from.Arbiter, to.Arbiter)) > 0 && len(common(from.Admin[m.Region], to.Admin[m.Region])) > 0
-	} else if shared := common(slices.Concat(from.Arbiter, from.admins(), from.Others), slices.Concat(to.Arbiter, to.admins(), to.Others)); len(shared) > 0 {
-		return mark, fmt.Errorf("a copy needs its own arbiter, coordinators and Kafka topics, but its regions file has the original's %s", strings.Join(shared, ", "))
+		hasOtherArbiter := len(from.Arbiter) > 0 && len(common(from.Arbiter, to.Arbiter)) == 0
+		hasSameCoordinator := len(common(from.Admin[m.Region], to.Admin[m.Region])) > 0
+		isInPlace := m.Deployment == "" || hasSameCoordinator && !hasOtherArbiter
+		return confinement.Mark{Token: "restore-" + rand.Text(), InPlace: isInPlace, Arbiter: from.ArbiterCluster}, nil
 	}
-	return mark, nil
+	if shared := common(slices.Concat(from.Arbiter, from.admins(), from.Others), slices.Concat(to.Arbiter, to.admins(), to.Others)); len(shared) > 0 {
+		return confinement.Mark{}, fmt.Errorf("a copy needs its own arbiter, coordinators and Kafka topics, but its regions file has the original's %s", strings.Join(shared, ", "))
+	}
+	return confinement.Mark{Token: storecheck.CopyTokenPrefix + rand.Text(), IsCopy: true, Arbiter: from.ArbiterCluster}, nil
 }
 
 // copyID returns the deployment ID of a named copy. It is "" without a name, and for a single region.

@@ -27,6 +27,7 @@ type gatewayCmd struct {
 	Public   publicFlags      `embed:""`
 	Listener listenerFlags    `embed:""`
 	Upstream coordinatorFlags `embed:""`
+	Copy     copyFlags        `embed:""`
 }
 
 // Validate requires TLS off loopback.
@@ -39,7 +40,7 @@ func (c *gatewayCmd) Validate() error {
 	case c.Listener.AnonymousTries:
 		return errors.New("--anonymous-tries does not apply: only coordinators send the gateway's tries")
 	}
-	return errors.Join(c.Public.validate(c.PublicListen), checkName("--participant", c.Participant), c.Listener.validate(c.Listen), c.Upstream.validate(c.Coordinator, c.Clean))
+	return errors.Join(c.Public.validate(c.PublicListen), checkName("--participant", c.Participant), c.Listener.validate(c.Listen), c.Upstream.validate(c.Coordinator, c.Clean), c.Copy.validate())
 }
 
 func checkName(flag, name string) error {
@@ -65,6 +66,7 @@ func (c *gatewayCmd) Run(ctx context.Context, log *slog.Logger) (err error) {
 		return explainJoined(err)
 	}
 	config.Coordinator = set.coordinator.MergeReads(config.Name)
+	config.CopyMayCall = c.Copy.MayCall
 	service, err := payments.OpenGatewayOnly(ctx, config, kit)
 	if err != nil {
 		return explainJoined(err)

@@ -52,6 +52,7 @@ type paymentsCmd struct {
 	Public   publicFlags      `embed:""`
 	Listener listenerFlags    `embed:""`
 	Upstream coordinatorFlags `embed:""`
+	Copy     copyFlags        `embed:""`
 
 	topicPartitions int // of a missing topic on the embedded broker
 }
@@ -93,7 +94,7 @@ func (c *paymentsCmd) Validate() error {
 	}
 	return cmp.Or(
 		checkName("--participant", c.Participant), checkName("--gateway-participant", c.GatewayParticipant), c.Public.validate(c.PublicListen),
-		c.Listener.validate(c.Listen), c.Listener.validate(cmp.Or(c.GatewayListen, c.Listen)), c.Upstream.validate(c.Coordinator, c.Clean),
+		c.Listener.validate(c.Listen), c.Listener.validate(cmp.Or(c.GatewayListen, c.Listen)), c.Upstream.validate(c.Coordinator, c.Clean), c.Copy.validate(),
 	)
 }
 
@@ -193,6 +194,7 @@ func (c *paymentsCmd) open(ctx context.Context, set *assembly, config payments.C
 		return set.openGateway(ctx, address, schema)
 	}
 	config.Coordinator = set.coordinator.MergeReads(config.Name)
+	config.CopyMayCall = c.Copy.MayCall
 	config.CheckEveryPosting = c.CheckEveryPosting
 	service, err := payments.Open(ctx, config, openBalances, openGateway)
 	if err == nil {

@@ -54,6 +54,8 @@ type Config struct {
 	Log     *slog.Logger
 	// CheckEveryPosting is replicated.Table.CheckEveryPosting, for the documents and the balances.
 	CheckEveryPosting bool
+	// CopyMayCall lists what the service may call if its database is a restored copy: channel=NAME, topic=NAME, host=HOST, or *.
+	CopyMayCall []string
 }
 
 // Service is one process of the payment service. It is safe for concurrent use.
@@ -105,6 +107,9 @@ func (s *Service) wire(ctx context.Context, index store.Index) (err error) {
 	}
 	s.metrics = newMetrics(s)
 	signer := signing.NewClient(s.signingKeys, tasks.MaxPerLane)
+	if err := s.confineIfCopy(ctx, signer); err != nil {
+		return err
+	}
 	s.Settings = settings.NewSource(s.store, s.storeDefaults)
 	s.tasks = tasks.NewPool(messages.LaneOf, s.Log)
 	s.risk = risk.Checker{Client: signer, Log: s.Log}

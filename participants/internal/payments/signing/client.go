@@ -18,6 +18,9 @@ var ErrStatus = errors.New("the answer was")
 
 // Client sends signed requests, and follows no redirect. It is safe for concurrent use.
 type Client struct {
+	// CheckHost may forbid a request. It is optional, and must be set before the first one.
+	CheckHost func(host string) error
+
 	keys func() Keys
 	http *http.Client
 }
@@ -26,7 +29,7 @@ type Client struct {
 func NewClient(keys func() Keys, connections int) *Client {
 	transport := http.DefaultTransport.(*http.Transport).Clone()
 	transport.MaxIdleConnsPerHost = connections
-	return &Client{keys, &http.Client{Transport: transport, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}}
+	return &Client{keys: keys, http: &http.Client{Transport: transport, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}}
 }
 
 // Post sends a JSON body and returns the start of a 2xx answer.
@@ -44,6 +47,11 @@ func (c *Client) Post(ctx context.Context, timeout time.Duration, merchant, url 
 	request, err := NewRequest(ctx, keys.Current, merchant, http.MethodPost, url, encoded)
 	if err != nil {
 		return nil, err
+	}
+	if c.CheckHost != nil {
+		if err := c.CheckHost(request.URL.Host); err != nil {
+			return nil, err
+		}
 	}
 	if keys.Next != nil {
 		request.Header.Set(HeaderNextSignature, sign(keys.Next, request, encoded))
