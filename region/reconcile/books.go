@@ -94,8 +94,12 @@ func (r *Reconciler) decisions(ctx context.Context, rep *Report, region string, 
 			}
 		}
 	}
+	atOnce := inspectAtOnce
+	if r.Concurrent {
+		atOnce *= requestsAtOnce
+	}
 	for name, endpoint := range parts {
-		for part := range slices.Chunk(by[name], inspectAtOnce) {
+		for part := range slices.Chunk(by[name], atOnce) {
 			rep.pace(ctx)
 			if err := r.inspect(ctx, rep, region, name, endpoint, part); err != nil {
 				rep.skip("participant %s in %s: %v", name, region, err)
@@ -119,7 +123,14 @@ func (r *Reconciler) notApplied(rep *Report, region string, tx *Finished) {
 }
 
 func (r *Reconciler) inspect(ctx context.Context, rep *Report, region, name, endpoint string, part []asked) error {
-	got, effects, err := r.facts(ctx, rep, endpoint, part)
+	got, effects := make([]inspected, len(part)), make([]effects, len(part))
+	questions := slices.Collect(slices.Chunk(part, inspectAtOnce))
+	err := r.overlap(rep, len(questions), func(rep *Report, i int) error {
+		found, wanted, err := r.facts(ctx, rep, endpoint, questions[i])
+		copy(got[i*inspectAtOnce:], found)
+		copy(effects[i*inspectAtOnce:], wanted)
+		return err
+	})
 	if err != nil {
 		return err
 	}

@@ -388,16 +388,13 @@ func (r *Reconciler) drill(ctx context.Context, rep *Report, heads map[string]ma
 		}
 	}
 	slices.Sort(gids)
-	for _, gid := range gids {
-		f, err := r.differ(ctx, rep, heads, a, b, gid)
-		if err != nil {
-			return err
-		}
-		if f != nil {
+	return r.overlap(rep, len(gids), func(rep *Report, i int) error {
+		f, err := r.differ(ctx, rep, heads, a, b, gids[i])
+		if err == nil && f != nil {
 			rep.Findings = append(rep.Findings, *f)
 		}
-	}
-	return nil
+		return err
+	})
 }
 
 // differ judges one record that two regions have differently.

@@ -41,10 +41,12 @@ func (r *RecoveryRun) awaitRegion(ctx context.Context) error {
 		if err := r.recoverParticipants(ctx); err != nil {
 			return err
 		}
-		status, err := r.s.monitor.Status(ctx)
+		regions, _, err := r.s.monitor.regions(ctx)
 		if err != nil {
 			return err
 		}
+		status := &Status{Regions: regions}
+		r.s.monitor.addComponents(ctx, status, nil)
 		for _, region := range status.Regions {
 			switch {
 			case region.Region != r.req.Region:
