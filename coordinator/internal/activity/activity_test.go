@@ -43,3 +43,15 @@ func TestSeriesAddsUpCoordinatorsAndForgetsOldTraffic(t *testing.T) {
 		}
 	})
 }
+
+func TestOnlyTheTimeBeforeTheFirstRecordIsUnknown(t *testing.T) {
+	now := time.Unix(1_800_000_000, 0)
+	for wantKnown, buckets := range map[int][]Bucket{0: nil, 5: {{Start: now.Add(-5 * Step).UnixMilli()}}, Kept - 1: {{Start: 1}}} {
+		points, _ := Series(buckets, now)
+		for i, p := range points {
+			if want := i < len(points)-wantKnown; p.Unknown != want {
+				t.Fatalf("%v: point %d is %+v", buckets, i, p)
+			}
+		}
+	}
+}

@@ -13,6 +13,8 @@ type Point struct {
 	P99Millis float64 `json:"p99_ms"`
 	// Failure is the share of requests that have failed or stalled.
 	Failure float64 `json:"failure"`
+	// Unknown means that the coordinators' records begin later, as after a restart, or that none has answered.
+	Unknown bool `json:"unknown,omitempty"`
 }
 
 // Series adds up the buckets of several coordinators. It returns one point for each complete Step before now, oldest first.
@@ -20,7 +22,9 @@ func Series(buckets []Bucket, now time.Time) (transactions []Point, participants
 	step := Step.Milliseconds()
 	first := (now.UnixMilli()/step - (Kept - 1)) * step
 	total, calls := make([]Counts, Kept-1), map[string][]Counts{}
+	recordedFrom := now.UnixMilli()
 	for _, b := range buckets {
+		recordedFrom = min(recordedFrom, b.Start)
 		i := (b.Start - first) / step
 		if b.Start < first || i >= int64(len(total)) {
 			continue
@@ -38,7 +42,9 @@ func Series(buckets []Bucket, now time.Time) (transactions []Point, participants
 	}
 	points := func(all []Counts) (out []Point) {
 		for i, counts := range all {
-			out = append(out, counts.point(first+int64(i)*step))
+			p := counts.point(first + int64(i)*step)
+			p.Unknown = p.At < recordedFrom
+			out = append(out, p)
 		}
 		return out
 	}
@@ -65,7 +71,10 @@ func (c *Counts) point(at int64) Point {
 	if total == 0 {
 		return Point{At: at}
 	}
-	return Point{at, total / Step.Seconds(), float64(c.Succeeded) / total, c.latencyAt(total * 0.5), c.latencyAt(total * 0.99), float64(c.Failed) / total}
+	return Point{
+		At: at, PerSecond: total / Step.Seconds(), Success: float64(c.Succeeded) / total, Failure: float64(c.Failed) / total,
+		P50Millis: c.latencyAt(total * 0.5), P99Millis: c.latencyAt(total * 0.99),
+	}
 }
 
 func (c *Counts) latencyAt(rank float64) float64 {

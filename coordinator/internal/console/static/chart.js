@@ -15,11 +15,13 @@ function roundUp(value) {
 /**
  * @param {string} title
  * @param {ActivityPoint[]} points
- * @param {Line[]} lines A null value leaves a gap.
+ * @param {Line[]} given A null value or an unknown point leaves a gap.
  * @param {(value: number) => string} format
  * @param {ApiSlotMove[]} moves
  */
-function chart(title, points, lines, format, moves) {
+function chart(title, points, given, format, moves) {
+  /** @type {Line[]} */
+  const lines = given.map((line) => ({ ...line, value: (point) => (point.unknown ? null : line.value(point)) }));
   const most = roundUp(Math.max(...lines.flatMap((line) => points.map((point) => line.value(point) ?? 0))));
   const x = (/** @type {number} */ i) => left + (i * (width - left - 4)) / (points.length - 1);
   const y = (/** @type {number} */ value) => top + (1 - value / most) * (height - top - bottom);
@@ -80,6 +82,16 @@ export function callCharts(points, moves) {
       { label: "done", tone: "good", value: (point) => point.per_second * point.success },
     ], number, moves),
     chart("Latency", points, latency, duration, moves));
+}
+
+/**
+ * Fills unknown points from an earlier answer, so that a region's history stays on the page when the region dies.
+ * @param {ActivityPoint[]} points
+ * @param {ActivityPoint[]} earlier
+ */
+export function withEarlierPoints(points, earlier) {
+  const byTime = new Map(earlier.map((point) => [point.at, point]));
+  return points.map((point) => (point.unknown ? byTime.get(point.at) ?? point : point));
 }
 
 /** @param {ApiSlotMove} move */

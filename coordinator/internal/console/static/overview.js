@@ -1,5 +1,5 @@
 import { get, link, query } from "./api.js";
-import { callCharts, moveLegend, transactionCharts } from "./chart.js";
+import { callCharts, moveLegend, transactionCharts, withEarlierPoints } from "./chart.js";
 import { h } from "./dom.js";
 import { ago, count, duration, number, percent, sentence } from "./format.js";
 import { field, select } from "./forms.js";
@@ -143,15 +143,18 @@ function singleRegion(context) {
  */
 function traffic(context, clients) {
   const region = select("region", [["", "All regions"], ...context.regions], "");
+  /** @type {Map<string, ActivityPoint[]>} */
+  const history = new Map();
   const charts = live(context.signal, () => get("activity" + query({ region: region.value }), context.signal), (/** @type {ApiActivity} */ activity) => {
     const participants = Object.entries(activity.participants ?? {});
     const moves = activity.moves ?? [];
     const regions = Object.entries(activity.regions ?? { [context.info.region]: activity.transactions });
+    for (const [name, points] of regions) history.set(name, withEarlierPoints(points ?? [], history.get(name) ?? []));
     return [
       activity.missing && h("p", { class: "muted" }, `Traffic of unreachable coordinators in ${activity.missing.join(", ")} is missing.`),
       activity.moves_error && h("p", { class: "muted" }, `Failovers and handovers are not marked: ${activity.moves_error}`),
       moveLegend(moves),
-      h("div", { class: "stack tight" }, regions.map(([name, points]) => [h("h3", {}, `Transactions in ${name}`), transactionCharts(points ?? [], moves)])),
+      h("div", { class: "stack tight" }, regions.map(([name]) => [h("h3", {}, `Transactions in ${name}`), transactionCharts(history.get(name) ?? [], moves)])),
       h("h3", {}, "Calls by participant"),
       participants.length ? h("div", {}, participants.map(([name, points], i) => h("details", { open: i === 0 }, h("summary", {}, name), callCharts(points ?? [], moves))))
         : empty("No participant was called in the last 15 minutes."),
