@@ -94,7 +94,10 @@ func hasAddress(endpoint string) bool {
 }
 
 func (s *Server) serveComponents(w http.ResponseWriter, r *http.Request) {
+	stalls := make(chan map[string]health.Component, 1)
+	go func() { stalls <- s.stalledParticipants(r.Context()) }()
 	components, _ := s.probeComponents(r.Context())
+	explainStalls(components, <-stalls)
 	s.markFencesAhead(r.Context(), components)
 	respondJSON(w, r, components, nil)
 }

@@ -62,6 +62,9 @@ func (s *Server) unready() string {
 func (s *Server) failureOf(m *health.Monitor) (cause string, forMillis int64) {
 	if err := m.Err(0); err != nil {
 		cause, forMillis = err.Error(), max(1, m.FailingFor().Milliseconds())
+		if m.Name == string(health.Journal) && !errors.Is(err, health.ErrStarting) {
+			cause = cmp.Or(s.journal.Stall(), cause)
+		}
 	}
 	if fault := s.journal.Fault(); fault != nil && m.Name == string(health.Journal) {
 		return cmp.Or(cause, "it rejects writes: "+fault.Cause), max(forMillis, fault.ForMillis)

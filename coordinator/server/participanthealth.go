@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
@@ -45,6 +46,49 @@ func (s *Server) participantComponent(ctx context.Context, part *registry.Partic
 		c.FailingMillis = max(1, c.FailingMillis, s.paths.FailingMillis(paths.Key{Kind: paths.Calls, Entry: region, Home: region, Participant: part.Name}))
 	}
 	return c
+}
+
+// stalledParticipants asks those whose calls or probes have recently failed what their databases wait for.
+func (s *Server) stalledParticipants(ctx context.Context) map[string]health.Component {
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	region, stalled := s.cfg.Region, map[string]health.Component{}
+	var mu sync.Mutex
+	var all sync.WaitGroup
+	for _, part := range s.regions.place.Registry().Table().Databases() {
+		failingMillis := s.paths.FailingMillis(paths.Key{Kind: paths.Calls, Entry: region, Home: region, Participant: part.Name})
+		if failingMillis == 0 || part.Can == nil || !part.Can.Fenced || !registry.IsHTTP(part.Endpoints[region]) {
+			continue
+		}
+		all.Go(func() {
+			switch cause, err := paths.ReadStall(ctx, s.regions.fresh, part.Endpoints[region]); {
+			case err != nil: // Its probe reports a participant that does not answer.
+				s.log.Debug("could not ask a participant what its database waits for", "participant", part.Name, "err", err)
+			case cause != "":
+				c := health.Observed(health.Participant, region, part.Name, errors.New(cause))
+				c.Degraded = true
+				c.FailingMillis = failingMillis
+				mu.Lock()
+				defer mu.Unlock()
+				stalled[part.Name] = c
+			}
+		})
+	}
+	all.Wait()
+	return stalled
+}
+
+// explainStalls never changes whether a component needs a failover.
+func explainStalls(components []health.Component, stalled map[string]health.Component) {
+	for i, c := range components {
+		switch stall, isStalled := stalled[c.Name]; {
+		case !isStalled || c.Kind != health.Participant:
+		case c.Up:
+			components[i] = stall
+		case c.HasTimedOut, c.Degraded:
+			components[i].Cause = stall.Cause
+		}
+	}
 }
 
 // markFencesAhead compares the participants' fences with the arbiter, if a call has recently been refused as stale.

@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/region/protocol"
 	"github.com/lockstep-tx/lockstep/region/workhealth"
 )
@@ -175,6 +176,10 @@ func (o *observedResponse) Unwrap() http.ResponseWriter { return o.ResponseWrite
 
 // serveHealth also reads the account tables, which a migration may have locked.
 func (p *Participant) serveHealth(w http.ResponseWriter, r *http.Request) {
+	if r.URL.Query().Has("stall") {
+		writeJSON(w, http.StatusOK, map[string]string{"stall": p.work.stall.Cause(p.barrier.DB(), stallQueries[p.barrier.Dialect()], stallAfter)})
+		return
+	}
 	err := p.barrier.CheckWritable(r.Context())
 	if books, ok := p.movable.(accountProber); ok && err == nil {
 		err = books.ProbeAccounts(r.Context())
@@ -187,7 +192,12 @@ func (p *Participant) serveHealth(w http.ResponseWriter, r *http.Request) {
 }
 
 // callHealth judges the database by the results of branch calls.
-type callHealth struct{ workhealth.Tracker }
+type callHealth struct {
+	workhealth.Tracker
+	stall workhealth.Stall
+}
+
+var stallQueries = map[barrier.Dialect]workhealth.StallQuery{barrier.PostgreSQL: workhealth.PostgresStall, barrier.MySQL: workhealth.MySQLStall}
 
 func (h *callHealth) follow(jobs []*job) {
 	for _, j := range jobs {

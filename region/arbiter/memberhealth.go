@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"strings"
 	"sync"
+
+	"github.com/lockstep-tx/lockstep/region/reconnect"
 )
 
 // CheckMembers probes each configured endpoint. A member's error is nil if it has a leader and no alarm.
@@ -17,12 +19,15 @@ func (a *Arbiter) CheckMembers(ctx context.Context) map[string]error {
 	var probes sync.WaitGroup
 	for _, endpoint := range a.cli.Endpoints() {
 		probes.Go(func() {
-			status, err := a.cli.Status(ctx, endpoint)
-			switch {
-			case errors.Is(err, context.DeadlineExceeded):
+			err := reconnect.WithCause(ctx, func(ctx context.Context) error {
+				status, err := a.cli.Status(ctx, endpoint)
+				if err == nil && len(status.Errors) > 0 {
+					return errors.New(strings.Join(status.Errors, "; "))
+				}
+				return err
+			})
+			if errors.Is(err, context.DeadlineExceeded) && !errors.Is(err, reconnect.ErrNoConnection) {
 				err = fmt.Errorf("no answer within %v", usageTimeout)
-			case err == nil && len(status.Errors) > 0:
-				err = errors.New(strings.Join(status.Errors, "; "))
 			}
 			mu.Lock()
 			defer mu.Unlock()

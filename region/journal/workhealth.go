@@ -16,7 +16,16 @@ import (
 // This file reports and repairs failing writes.
 
 // work has a tracker for each kind of write that payments need, so that the successes of one do not hide the failures of another.
-type work struct{ appends, applies workhealth.Tracker }
+type work struct {
+	appends, applies workhealth.Tracker
+	stall            workhealth.Stall
+}
+
+// Stall returns what the server has recently waited for, or "". It asks in the background, so call it repeatedly while writes fail.
+func (j *Journal) Stall() string {
+	queries := map[*dialect]workhealth.StallQuery{postgresDialect: workhealth.PostgresStall, mysqlDialect: workhealth.MySQLStall}
+	return j.work.stall.Cause(j.read, queries[j.d], 0)
+}
 
 // Fault returns nil unless the server keeps rejecting this region's transactions, or those of the others.
 func (j *Journal) Fault() *workhealth.Fault {

@@ -26,8 +26,11 @@ type CoordinatorStatus struct {
 func (c *Client) Statuses(ctx context.Context, region string) []CoordinatorStatus {
 	bases := c.file.Regions[region].Admin
 	out := make([]CoordinatorStatus, len(bases))
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	giveUp := func() {
+		cancel(fmt.Errorf("no answer for %v, so it is frozen, overloaded or cut off: %w", Silence, context.Canceled))
+	}
 	var first sync.Once
 	var all sync.WaitGroup
 	for i, base := range bases {
@@ -43,7 +46,7 @@ func (c *Client) Statuses(ctx context.Context, region string) []CoordinatorStatu
 				result.Coordinator.OffsetMillis = now - began.Add(took/2).UnixMilli()
 			}
 			c.last.Store(region, base)
-			first.Do(func() { time.AfterFunc(Silence, cancel) })
+			first.Do(func() { time.AfterFunc(Silence, giveUp) })
 		})
 	}
 	all.Wait()

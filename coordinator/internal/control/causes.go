@@ -52,8 +52,8 @@ const (
 // layers has each kind after those that it depends on.
 var layers = []health.Kind{
 	health.Arbiter, health.Region, health.Etcd, health.Journal, health.Participant, health.Kafka, partArbiterLink, partLink, partReplication, partBound,
-	partCalls, partOperation, partAccounts, partPolicy, partClock, partTransactions, partClients, partReplicas, partStuck,
-	health.Coordinator, health.ArbiterMember, partRecovery, partVerification, partSurvival,
+	partCalls, partOperation, partAccounts, partPolicy, partClock, health.Coordinator, partTransactions, partClients, partReplicas, partStuck,
+	health.ArbiterMember, partRecovery, partVerification, partSurvival,
 }
 
 // explains reports whether one issue can cause another of the same layer or a later one.
@@ -110,6 +110,19 @@ func (i *Issue) mayFailPayments() bool {
 	return i.Critical || slices.Contains([]health.Kind{partArbiterLink, partLink, partBound, partOperation}, i.Part.Kind)
 }
 
+// lastsUntilTakeover reports whether requests may have failed only until others took the slots of a region or a coordinator.
+// Such a cause is a mere warning afterwards, and explains no lasting failure.
+func lastsUntilTakeover(cause, effect *Issue) bool {
+	switch cause.Part.Kind {
+	case health.Region:
+		return effect.hasEnded
+	case health.Coordinator:
+		return effect.hasEnded || effect.FailingMillis > 0 && millis(effect.FailingMillis) < paths.Window
+	default:
+		return false
+	}
+}
+
 // restartGrace is for how long a failure is only a warning, because a restart looks the same.
 const restartGrace = 15 * time.Second
 
@@ -127,6 +140,7 @@ func arrange(issues []Issue) []Issue {
 		}
 		consequence := issues[i]
 		consequence.CausedBy = issues[root].Part.String()
+		consequence.Effect = strings.TrimSpace(strings.TrimPrefix(consequence.Effect, unexplained))
 		incidents[root] = append(incidents[root], consequence)
 	}
 	var critical, recent, others []Issue
@@ -158,9 +172,8 @@ func rootCauses(issues []Issue) []int {
 				continue
 			}
 			isCause := func(c int) bool {
-				// A failed-over region has failed requests until its failover. It explains none that still fail.
-				wasUntilFailover := effect.hasEnded && issues[c].Part.Kind == health.Region
-				return explains(&issues[c], effect) && (issues[c].mayFailPayments() || !effect.Critical || wasUntilFailover)
+				cause := &issues[c]
+				return explains(cause, effect) && (cause.mayFailPayments() || !effect.Critical || lastsUntilTakeover(cause, effect))
 			}
 			if at := slices.IndexFunc(earlier, isCause); at >= 0 {
 				roots[i] = roots[earlier[at]]

@@ -53,14 +53,15 @@ func TestOneIncidentHasOneHeadline(t *testing.T) {
 			west.Status.Origins[0].HeardMillis = 40_000
 			east.Status.Paths = append(east.Status.Paths, calls)
 		},
-		`500: no "x" here`: func(_ *Status, east, _ *Region) { east.Status.Paths = append(east.Status.Paths, calls) },
+		"some coordinators in east": func(_ *Status, east, _ *Region) { east.Error = "no answer" },
+		`500: no "x" here`:          func(_ *Status, east, _ *Region) { east.Status.Paths = append(east.Status.Paths, calls) },
 	} {
 		status := regionsWithFailingClients(20_000)
 		fault(status, &status.Regions[0], &status.Regions[1])
 		status.Issues = status.listIssues(&slot.Map{})
 		status.addClients()
 		first := status.Issues[0]
-		if !strings.Contains(first.Summary, want) || !first.Critical || !strings.HasPrefix(first.Clients, "75%") || !status.Regions[1].Clients.Failing {
+		if !strings.Contains(first.Summary, want) || !first.Critical || !strings.Contains(first.Clients, "75% of the clients") || !status.Regions[1].Clients.Failing {
 			t.Errorf("%s: the headline is %+v", want, first)
 		}
 		for _, issue := range status.Issues[1:] {
@@ -115,5 +116,19 @@ func TestAFailedOverRegionExplainsOnlyFailuresThatHaveEnded(t *testing.T) {
 		if got[0].Part.Kind != want {
 			t.Errorf("ended %t: the headline is about %s", hasEnded, got[0].Part)
 		}
+	}
+}
+
+func TestASilentRegionsClientsDoNotCountAsUnaffected(t *testing.T) {
+	status := regionsWithFailingClients(20_000)
+	status.Regions[1].Status = nil
+	status.Issues = status.listIssues(&slot.Map{})
+	status.addClients()
+	if got := status.Issues[0].Clients; !strings.HasPrefix(got, "Every request to west may fail, and it has 50% of the slots. Elsewhere, 75%") {
+		t.Error(got)
+	}
+	status.Regions[0].Components = []health.Component{health.Observed(health.Participant, "east", "pay", io.EOF)}
+	if status.addClients(); !strings.Contains(status.Issues[0].Clients, "participant pay in east may fail, and is not counted") {
+		t.Error(status.Issues[0].Clients)
 	}
 }

@@ -2,9 +2,12 @@ package control
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
+	"github.com/lockstep-tx/lockstep/coordinator/internal/health"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/paths"
+	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
 // This file says how many of the clients' requests fail.
@@ -46,19 +49,42 @@ func (status *Status) FailedShare() float64 {
 
 // addClients counts each region's requests, and describes them in the first issue.
 func (status *Status) addClients() {
-	var counts []string
-	requests := 0
+	var counts, sentences []string
+	requests, where := 0, ""
 	for i := range status.Regions {
 		r := &status.Regions[i]
 		if r.Status == nil {
-			counts = append(counts, r.Region+" unknown")
+			sentences = append(sentences, r.describeUncounted())
+			where = "Elsewhere, "
 			continue
 		}
 		r.Clients = clientOutcomes(r.Status.Paths)
+		if i := slices.IndexFunc(r.Components, isSilentParticipant); i >= 0 {
+			r.Clients.Failing = true
+			sentences = append(sentences, fmt.Sprintf("Every request to %s may fail, and is not counted.", r.Components[i]))
+			where = "Elsewhere, "
+		}
 		requests += r.Clients.Requests
 		counts = append(counts, fmt.Sprintf("%s %d of %d", r.Region, r.Clients.Failed, r.Clients.Requests))
 	}
-	if len(status.Issues) > 0 && requests > 0 {
-		status.Issues[0].Clients = fmt.Sprintf("%.0f%% of the clients' requests were affected in the last %v (%s).", 100*status.FailedShare(), paths.Window, strings.Join(counts, ", "))
+	if requests > 0 {
+		sentences = append(sentences, fmt.Sprintf("%s%.0f%% of the clients' requests were affected in the last %v (%s).",
+			where, 100*status.FailedShare(), paths.Window, strings.Join(counts, ", ")))
 	}
+	if len(status.Issues) > 0 && len(counts) > 0 {
+		status.Issues[0].Clients = strings.Join(sentences, " ")
+	}
+}
+
+// isSilentParticipant reports whether the probe fails that also collects the outcomes of a service's clients.
+func isSilentParticipant(c health.Component) bool {
+	return c.Kind == health.Participant && c.Critical && c.NeedsFailover()
+}
+
+// describeUncounted is for a region that does not answer.
+func (r *Region) describeUncounted() string {
+	if r.owned() == 0 {
+		return fmt.Sprintf("Every request that is still sent to %s may fail.", r.Region)
+	}
+	return fmt.Sprintf("Every request to %s may fail, and it has %.0f%% of the slots.", r.Region, 100*float64(r.owned())/slot.Count)
 }

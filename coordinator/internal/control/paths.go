@@ -20,6 +20,8 @@ import (
 
 const pathRunbook = "runbooks/alerts.md#path-failing"
 
+const unexplained = "No failed component explains this."
+
 // justEnded is the least time without a failure after which a path may have recovered.
 const justEnded = 3 * time.Second
 
@@ -41,7 +43,7 @@ func (l *issueList) addPaths(regions []Region) {
 	})
 	impact := health.Impact{Runbook: pathRunbook, Critical: true}
 	if !slices.ContainsFunc(slices.Concat(l[:]...), func(i Issue) bool { return i.mayFailPayments() }) {
-		impact.Effect = "No failed component explains this." + commonCallee(failing)
+		impact.Effect = unexplained + commonCallee(failing)
 	}
 	for _, path := range failing {
 		hasEnded := path.ProbeError == "" && millis(path.LastFailureMillis) >= justEnded

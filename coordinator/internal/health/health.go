@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/clock"
+	"github.com/lockstep-tx/lockstep/region/reconnect"
 )
 
 const (
@@ -86,7 +87,7 @@ func (m *Monitor) check(ctx context.Context) (failingFor time.Duration, err erro
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	result := make(chan error, 1)
-	go func() { result <- m.Probe(ctx) }()
+	go func() { result <- reconnect.WithCause(ctx, m.Probe) }()
 	select {
 	case err = <-result:
 	case <-ctx.Done(): // Some drivers ignore the deadline, for example during COMMIT.

@@ -56,7 +56,7 @@ func ProbeParticipant(ctx context.Context, client *http.Client, endpoint string)
 	trace.TLSHandshakeDone = func(state tls.ConnectionState, err error) {
 		expiry.Store(new(expiryOf(state, err)))
 	}
-	err := post(httptrace.WithClientTrace(ctx, trace), client, endpoint, &health)
+	err := post(httptrace.WithClientTrace(ctx, trace), client, endpoint, protocol.Health, &health)
 	if connected.Load() && errors.Is(err, context.DeadlineExceeded) {
 		err = fmt.Errorf("it accepts connections, but its process or its database is stalled or too slow: %w", err)
 	} else if errors.Is(err, context.DeadlineExceeded) {
@@ -68,8 +68,15 @@ func ProbeParticipant(ctx context.Context, client *http.Client, endpoint string)
 	return health, err
 }
 
-func post(ctx context.Context, client *http.Client, endpoint string, into *Health) error {
-	body, err := protocol.Client{HTTP: client, Endpoint: endpoint}.Do(ctx, http.MethodPost, protocol.Health, nil)
+// ReadStall returns what a participant's database waits for, or "" if it does not know.
+func ReadStall(ctx context.Context, client *http.Client, endpoint string) (string, error) {
+	var answer struct{ Stall string }
+	err := post(ctx, client, endpoint, protocol.Health+"?stall", &answer)
+	return answer.Stall, err
+}
+
+func post(ctx context.Context, client *http.Client, endpoint, path string, into any) error {
+	body, err := protocol.Client{HTTP: client, Endpoint: endpoint}.Do(ctx, http.MethodPost, path, nil)
 	switch status, answered := errors.AsType[*protocol.StatusError](err); {
 	case err != nil && !answered:
 		return err

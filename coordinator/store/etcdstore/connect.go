@@ -43,7 +43,7 @@ func (c Cluster) clientConfig() (clientv3.Config, error) {
 	cfg := clientv3.Config{
 		Endpoints: c.Endpoints, DialTimeout: DialTimeout, DialKeepAliveTime: 10 * time.Second, DialKeepAliveTimeout: 3 * time.Second,
 		Logger: zap.NewNop(), MaxCallRecvMsgSize: 64 << 20, Username: c.User, Password: c.Password,
-		DialOptions: []grpc.DialOption{reconnect.EverySecond()},
+		DialOptions: []grpc.DialOption{reconnect.EverySecond(), reconnect.NoteCauses()},
 	}
 	if c.RequireLeader {
 		cfg.DialOptions = append(cfg.DialOptions, grpc.WithChainUnaryInterceptor(c.requireLeader),

@@ -129,7 +129,7 @@ func (s *Store) ReadAtHome(ctx context.Context, keys []string) (map[string]any, 
 // Ping returns an error unless this region's coordinator answers and knows the participant. It asks no other region.
 func (s *Store) Ping(ctx context.Context) error {
 	if _, err := s.coordinator.Read(ctx, &client.ReadRequest{Participant: s.name, EveryRegion: true}); err != nil {
-		return fmt.Errorf("%w: %s", ErrUnavailable, status.Convert(err).Message())
+		return fmt.Errorf("%w, because the call to its --coordinator fails: %s", ErrUnavailable, status.Convert(err).Message())
 	}
 	return nil
 }

@@ -1,0 +1,68 @@
+//go:build servers
+
+package dbtest
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/lockstep-tx/lockstep/participants/sqldb"
+	"github.com/lockstep-tx/lockstep/region/journal"
+)
+
+func TestStatusLeadsWithTheLockThatADatabaseWaitsFor(t *testing.T) {
+	t.Parallel()
+	onSharedServers(t, func(t *testing.T, database string) {
+		p := startPayments(t, database, "ann")
+		lock, unlock := "LOCK TABLES shop_account READ", "UNLOCK TABLES"
+		if strings.HasPrefix(database, "postgres") {
+			lock, unlock = "LOCK TABLE shop_account IN SHARE MODE", "SELECT 1"
+		}
+		db, _, err := sqldb.Open(t.Context(), database)
+		must(t, err)
+		defer func() { must(t, db.Close()) }()
+		holder, err := db.BeginTx(t.Context(), nil)
+		must(t, err)
+		_, err = holder.ExecContext(t.Context(), lock)
+		must(t, err)
+		defer func() {
+			_, err := holder.ExecContext(t.Context(), unlock)
+			must(t, err)
+			must(t, holder.Rollback())
+		}()
+		orders := 0
+		eventually(t, "status names the lock", func() bool {
+			orders++
+			p.pay("ann", fmt.Sprint("waiting", orders))
+			headline, _, _ := strings.Cut(p.lockstep("region", "status"), "\n")
+			t.Log(headline)
+			_, cause, _ := strings.Cut(headline, "participant payments in east is failing: its database is stalled")
+			return strings.Contains(cause, " lock")
+		})
+	})
+}
+
+func TestAJournalNamesTheStandbyThatItWaitsFor(t *testing.T) {
+	t.Parallel()
+	server := startPostgresFrom(t, installedPostgres(t))
+	j, err := journal.Open(t.Context(), server.url("owner"))
+	must(t, err)
+	defer func() { must(t, j.Close()) }()
+	setStandby := func(name string) {
+		server.sql("ALTER SYSTEM SET synchronous_standby_names = '" + name + "'")
+		server.sql("SELECT pg_reload_conf()")
+	}
+	setStandby("missing")
+	written := make(chan error, 1)
+	written <- nil
+	eventually(t, "the journal names the standby", func() bool {
+		if len(written) > 0 {
+			must(t, <-written)
+			go func() { written <- j.CheckWritable(t.Context()) }()
+		}
+		return strings.Contains(j.Stall(), "synchronous standby")
+	})
+	setStandby("")
+	must(t, <-written)
+}
