@@ -48,16 +48,19 @@ func (s *Server) participantComponent(ctx context.Context, part *registry.Partic
 	return c
 }
 
-// stalledParticipants asks those whose calls or probes have recently failed what their databases wait for.
+// stalledParticipants asks those whose calls or probes keep failing what their databases wait for.
 func (s *Server) stalledParticipants(ctx context.Context) map[string]health.Component {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	region, stalled := s.cfg.Region, map[string]health.Component{}
 	var mu sync.Mutex
 	var all sync.WaitGroup
-	for _, part := range s.regions.place.Registry().Table().Databases() {
-		failingMillis := s.paths.FailingMillis(paths.Key{Kind: paths.Calls, Entry: region, Home: region, Participant: part.Name})
-		if failingMillis == 0 || part.Can == nil || !part.Can.Fenced || !registry.IsHTTP(part.Endpoints[region]) {
+	for _, path := range s.paths.Paths() {
+		if path.Kind != paths.Calls || path.Home != region || path.Problem(paths.Linger) == "" {
+			continue
+		}
+		part := s.regions.place.Registry().Table().Named(path.Participant)
+		if part == nil || part.Can == nil || !part.Can.Fenced || !registry.IsHTTP(part.Endpoints[region]) {
 			continue
 		}
 		all.Go(func() {
@@ -67,7 +70,7 @@ func (s *Server) stalledParticipants(ctx context.Context) map[string]health.Comp
 			case cause != "":
 				c := health.Observed(health.Participant, region, part.Name, errors.New(cause))
 				c.Degraded = true
-				c.FailingMillis = failingMillis
+				c.FailingMillis = path.FailingMillis
 				mu.Lock()
 				defer mu.Unlock()
 				stalled[part.Name] = c

@@ -130,6 +130,7 @@ func (c *restoreRegionCmd) printConfinement(out *linePrinter, mark confinement.M
 			"If the original still runs, do not start this one; restore it with --as-copy.")
 	default:
 		out.line("NEW ADDRESSES: if the arbiter is restored too, then until you run lockstep backup take-over, this deployment" + effect)
+		out.line("WARNING: its payment service will call the original's channels and webhooks. If the original still runs, restore with --as-copy instead.")
 	}
 }
 

@@ -82,7 +82,7 @@ func (l *Local) withSnapshot(ctx context.Context, use func(clientv3.KV) error) e
 	if err != nil {
 		return err
 	}
-	return errors.Join(use(namespace.NewKV(member.Client(), strings.TrimRight(l.EtcdPrefix, "/"))), member.Close())
+	return errors.Join(use(namespace.NewKV(member.Client(), strings.TrimRight(l.EtcdPrefix, "/"))), member.Close(), os.RemoveAll(dir))
 }
 
 // disableAuth lets the private etcd serve a snapshot of a cluster that requires passwords.

@@ -7,6 +7,7 @@ interface ActivityPoint {
   p50_ms: number;
   p99_ms: number;
   failure: number;
+  unknown?: boolean;
 }
 
 interface AdminAccount {

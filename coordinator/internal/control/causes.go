@@ -117,7 +117,8 @@ func lastsUntilTakeover(cause, effect *Issue) bool {
 	case health.Region:
 		return effect.hasEnded
 	case health.Coordinator:
-		return effect.hasEnded || effect.FailingMillis > 0 && millis(effect.FailingMillis) < paths.Window
+		isInItsSlots := effect.Part.Kind == partTransactions && effect.Part.Region == cause.Part.Region
+		return isInItsSlots && millis(effect.FailingMillis) < paths.Window
 	default:
 		return false
 	}

@@ -13,7 +13,7 @@ export const componentBadge = (c) => badge(`${[c.kind, c.name].filter(Boolean).j
  */
 export function regionHealth({ state, status, components, clients }) {
   if (!status) return { label: state, tone: "bad" };
-  if (clients?.failing) return { label: `${percent(Math.round((100 * clients.failed) / clients.requests) / 100)} fail`, tone: "bad" };
+  if (clients?.failing && clients.failed > 0) return { label: `${percent(Math.round((100 * clients.failed) / clients.requests) / 100)} fail`, tone: "bad" };
   const down = (components ?? []).filter((c) => !c.up);
   if (down.some((c) => c.critical)) return { label: "failing", tone: "bad" };
   return { label: state, tone: down.length ? "warn" : "good" };
