@@ -27,7 +27,7 @@ func (a *Arbiter) CheckMembers(ctx context.Context) map[string]error {
 				return err
 			})
 			if errors.Is(err, context.DeadlineExceeded) && !errors.Is(err, reconnect.ErrNoConnection) {
-				err = fmt.Errorf("no answer within %v", usageTimeout)
+				err = fmt.Errorf("no answer within %v; it is frozen, cut off, or cannot join the other members, as with a wrong certificate", usageTimeout)
 			}
 			mu.Lock()
 			defer mu.Unlock()

@@ -26,6 +26,9 @@ const (
 			FROM own JOIN pg_stat_activity holder ON holder.pid = ANY (pg_blocking_pids(own.pid))
 			WHERE own.wait_event_type = 'Lock' AND holder.wait_event_type IS DISTINCT FROM 'Lock'
 				AND (holder.usename <> session_user OR holder.xact_start < now() - interval '5 seconds')
+			UNION ALL
+			SELECT 3, format('a writing statement of session %s is slow (wait event %s); see pg_stat_activity', pid, coalesce(wait_event, 'none'))
+			FROM own WHERE state = 'active' AND backend_xid IS NOT NULL AND wait_event_type IS DISTINCT FROM 'Lock' AND query_start < now() - interval '1.5 seconds'
 		) found (place, sentence) ORDER BY place LIMIT 1`
 	// MySQLStall is also for MariaDB. It does not see a wait for a row's lock.
 	MySQLStall StallQuery = `SELECT concat('statements are in the state "', state, '"; see SHOW PROCESSLIST') FROM information_schema.processlist

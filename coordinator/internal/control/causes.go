@@ -66,7 +66,8 @@ func explains(cause, effect *Issue) bool {
 	case health.Region, health.Coordinator:
 		return is(health.Arbiter) && strings.Contains(effect.Summary, health.WaitingForArbiter)
 	case health.Journal, health.Participant, health.Kafka: // They may share a server, a disk or a network.
-		return c.Region == e.Region && haveSameError(cause.Summary, effect.Summary)
+		mayShareProcess := is(health.Participant) && e.Kind == health.Participant && lastClause(cause.Summary) == lastClause(effect.Summary)
+		return c.Region == e.Region && (mayShareProcess || haveSameError(cause.Summary, effect.Summary))
 	case partArbiterLink:
 		return is(health.Arbiter)
 	case partLink, partReplication:
@@ -97,9 +98,10 @@ func explains(cause, effect *Issue) bool {
 
 var addressPattern = regexp.MustCompile(`[\w.-]+:\d{2,5}\b`)
 
+func lastClause(summary string) string { return summary[strings.LastIndex(summary, ": ")+1:] }
+
 // haveSameError compares the root causes of two summaries. A network error must also name the same address.
 func haveSameError(a, b string) bool {
-	lastClause := func(summary string) string { return summary[strings.LastIndex(summary, ": ")+1:] }
 	addresses := addressPattern.FindAllString(a, -1)
 	isSameAddress := slices.ContainsFunc(addresses, func(address string) bool { return strings.Contains(b, address) })
 	return lastClause(a) == lastClause(b) && (isSameAddress || len(addresses) == 0 || strings.Contains(lastClause(a), "SQLSTATE"))

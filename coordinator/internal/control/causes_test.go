@@ -53,6 +53,11 @@ func TestOneIncidentHasOneHeadline(t *testing.T) {
 			west.Status.Origins[0].HeardMillis = 40_000
 			east.Status.Paths = append(east.Status.Paths, calls)
 		},
+		"participant 31 in east": func(_ *Status, east, _ *Region) {
+			for _, port := range []string{"31", "32"} {
+				east.Components = append(east.Components, health.Observed(health.Participant, "east", port, errors.New("dial pay:"+port+": refused")))
+			}
+		},
 		"some coordinators in east": func(_ *Status, east, _ *Region) { east.Error = "no answer" },
 		`500: no "x" here`:          func(_ *Status, east, _ *Region) { east.Status.Paths = append(east.Status.Paths, calls) },
 	} {
@@ -128,7 +133,7 @@ func TestASilentRegionsClientsDoNotCountAsUnaffected(t *testing.T) {
 		t.Error(got)
 	}
 	status.Regions[0].Components = []health.Component{health.Observed(health.Participant, "east", "pay", io.EOF)}
-	if status.addClients(); !strings.Contains(status.Issues[0].Clients, "participant pay in east may fail, and is not counted") {
+	if status.addClients(); !strings.Contains(status.Issues[0].Clients, "participant in east may fail, and is not counted") {
 		t.Error(status.Issues[0].Clients)
 	}
 }

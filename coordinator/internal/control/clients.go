@@ -50,7 +50,7 @@ func (status *Status) FailedShare() float64 {
 // addClients counts each region's requests, and describes them in the first issue.
 func (status *Status) addClients() {
 	var counts, sentences []string
-	requests, where := 0, ""
+	failed, requests, where := 0, 0, ""
 	for i := range status.Regions {
 		r := &status.Regions[i]
 		if r.Status == nil {
@@ -59,19 +59,22 @@ func (status *Status) addClients() {
 			continue
 		}
 		r.Clients = clientOutcomes(r.Status.Paths)
-		if i := slices.IndexFunc(r.Components, isSilentParticipant); i >= 0 {
+		if slices.ContainsFunc(r.Components, isSilentParticipant) {
 			r.Clients.Failing = true
-			sentences = append(sentences, fmt.Sprintf("Every request to %s may fail, and is not counted.", r.Components[i]))
+			sentences = append(sentences, fmt.Sprintf("Every request to a failing participant in %s may fail, and is not counted.", r.Region))
 			where = "Elsewhere, "
+			continue
 		}
+		failed += r.Clients.Failed
 		requests += r.Clients.Requests
 		counts = append(counts, fmt.Sprintf("%s %d of %d", r.Region, r.Clients.Failed, r.Clients.Requests))
 	}
 	if requests > 0 {
 		sentences = append(sentences, fmt.Sprintf("%s%.0f%% of the clients' requests were affected in the last %v (%s).",
-			where, 100*status.FailedShare(), paths.Window, strings.Join(counts, ", ")))
+			where, 100*float64(failed)/float64(requests), paths.Window, strings.Join(counts, ", ")))
 	}
-	if len(status.Issues) > 0 && len(counts) > 0 {
+	anyAnswers := slices.ContainsFunc(status.Regions, func(r Region) bool { return r.Status != nil })
+	if len(status.Issues) > 0 && anyAnswers {
 		status.Issues[0].Clients = strings.Join(sentences, " ")
 	}
 }

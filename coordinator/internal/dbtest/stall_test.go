@@ -43,7 +43,7 @@ func TestStatusLeadsWithTheLockThatADatabaseWaitsFor(t *testing.T) {
 	})
 }
 
-func TestAJournalNamesTheStandbyThatItWaitsFor(t *testing.T) {
+func TestAJournalNamesWhatItWaitsFor(t *testing.T) {
 	t.Parallel()
 	server := startPostgresFrom(t, installedPostgres(t))
 	j, err := journal.Open(t.Context(), server.url("owner"))
@@ -56,13 +56,19 @@ func TestAJournalNamesTheStandbyThatItWaitsFor(t *testing.T) {
 	setStandby("missing")
 	written := make(chan error, 1)
 	written <- nil
-	eventually(t, "the journal names the standby", func() bool {
-		if len(written) > 0 {
-			must(t, <-written)
-			go func() { written <- j.CheckWritable(t.Context()) }()
-		}
-		return strings.Contains(j.Stall(), "synchronous standby")
-	})
+	awaitCause := func(cause string) {
+		eventually(t, "the journal says: "+cause, func() bool {
+			if len(written) > 0 {
+				must(t, <-written)
+				go func() { written <- j.CheckWritable(t.Context()) }()
+			}
+			return strings.Contains(j.Stall(), cause)
+		})
+	}
+	awaitCause("synchronous standby")
 	setStandby("")
+	runSQL(t, server.url("owner"), "CREATE FUNCTION slow() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(3); RETURN NEW; END'",
+		"CREATE TRIGGER slow AFTER UPDATE ON lockstep_offset FOR EACH ROW EXECUTE FUNCTION slow()")
+	awaitCause("is slow (wait event PgSleep)")
 	must(t, <-written)
 }
