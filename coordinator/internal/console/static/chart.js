@@ -49,7 +49,7 @@ function chart(title, points, given, format, moves) {
 }
 
 /**
- * @param {keyof ActivityPoint} key
+ * @param {"p50_ms" | "p99_ms"} key
  * @returns {Line["value"]}
  */
 const ifBusy = (key) => (point) => (point.per_second ? point[key] : null);
