@@ -8,6 +8,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"syscall"
@@ -64,6 +65,12 @@ func TestARestoredDeploymentLeavesProductionAloneUntilATakeover(t *testing.T) {
 	t.Parallel()
 	d := newDeployment(t)
 	payer, payee := d.accounts.staying[1], d.accounts.staying[2]
+	// The copy's scan asks only about transactions that its journal notes as applied.
+	allApplied := regexp.MustCompile(` [1-9]\d* branches .*; 0 in flight`)
+	eventually(t, time.Minute, "the first payments are applied", func() bool {
+		out, err := d.lockstep("drift", "run", "--context", d.file)
+		return err == nil && allApplied.MatchString(out)
+	})
 	backups := d.backUpArbiterAndEast()
 	for _, c := range d.coord {
 		c.kill()
