@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// This file asks a server what its sessions wait for, because a timeout names no cause. The answer is only displayed.
+// This file asks a server what its sessions wait for, because a timeout names no cause. The answer never causes a failover.
 
 // StallQuery returns no row, or one sentence about the user's own sessions. It needs no privilege. The empty one asks nothing.
 type StallQuery string
