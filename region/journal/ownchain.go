@@ -3,6 +3,7 @@ package journal
 import (
 	"context"
 	"database/sql"
+	"errors"
 	"fmt"
 	"math"
 	"slices"
@@ -88,6 +89,11 @@ func (j *Journal) ResumeOwnChain(ctx context.Context, n int, seal *slot.Seal, sh
 			if err != nil {
 				return err
 			}
+			if forked || origin != int(j.own.Load()) {
+				if err := requireNotOvertaken(marks[n], seal, shared); err != nil {
+					return err
+				}
+			}
 			if forked {
 				err = j.removeFork(ctx, tx, n, seal, shared)
 			} else {
@@ -106,6 +112,19 @@ func (j *Journal) ResumeOwnChain(ctx context.Context, n int, seal *slot.Seal, sh
 		return fmt.Errorf("resume the own chain of slot %d after event %d in the journal at %s: %w", n, shared.Seq, j.where, err)
 	}
 	return nil
+}
+
+// ErrOvertaken means that ResumeOwnChain has changed nothing, because the chain has reached its seal in another way.
+var ErrOvertaken = errors.New("the chain has advanced meanwhile")
+
+// requireNotOvertaken fails if a seed has taken the locked watermark to the seal or past it since the caller read the chain.
+// The events cannot show that, because they may have expired.
+func requireNotOvertaken(m *Mark, seal *slot.Seal, shared record.Head) error {
+	sealed, err := headOf(seal)
+	if err == nil && m.Head != shared && (m.Head == sealed || m.Epoch > uint64(seal.Epoch)) {
+		return fmt.Errorf("%w, to event %d", ErrOvertaken, m.Head.Seq)
+	}
+	return err
 }
 
 // requireNotPublishedPast fails if a seed has advanced the chain since its caller read it. The skipped events cannot be fetched again.

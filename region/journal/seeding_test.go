@@ -106,6 +106,9 @@ func TestAHandBackThatASeedOvertakesLowersNoPosition(t *testing.T) {
 		if j.ResumeOwnChain(ctx, f.n, slot.SealOf(302, end.Head.Seq, end.Head.Chain[:]), f.old[3].Head, false) == nil {
 			t.Error("the chain was resumed before the seed's position")
 		}
+		if j.ResumeOwnChain(ctx, f.n, &f.seal, f.old[1].Head, true) == nil {
+			t.Error("the seed's chain, whose events have expired, was taken for a fork")
+		}
 		_, err = j.Cut(ctx, f.n, f.seal)
 		succeed(t, err)
 		if published, err := j.Published(ctx, 2); err != nil || published[0].Head != end.Head {

@@ -57,6 +57,7 @@ func (s *Service) followSeal(ctx context.Context, o *origin, n int, seal *slot.S
 	forked := shared.Seq < chain.End
 	o.setLeavesFork(n, true)
 	if err := s.cfg.Journal.ResumeOwnChain(ctx, n, seal, shared, forked); err != nil {
+		o.setLeavesFork(n, !errors.Is(err, journal.ErrOvertaken))
 		return err
 	}
 	if forked {
