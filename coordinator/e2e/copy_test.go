@@ -161,3 +161,15 @@ func TestASingleRegionThatIsRestoredBesideItsOriginalIsACopy(t *testing.T) {
 	runCLI(t, 0, "", "backup", "take-over", "--address", "http://"+address.Host, "--reason", "its own", "--admin-addr", copied.addr.Admin)
 	(&deployment{t: t, coord: map[string]*coordinator{"": copied}}).wantOutcome("", client.Tx{Gid: "permitted", Branches: b.branches()}, true)
 }
+
+func TestSilenceDoesNotLetAGuardedBackupReplaceItsOriginal(t *testing.T) {
+	t.Parallel()
+	original, location := start(t, "--embedded", "--data-dir", t.TempDir()), filepath.Join(t.TempDir(), "backup")
+	runCLI(t, 0, "", slices.Concat([]string{"backup", "create", "region", location, "--guard-restore", "--admin-addr", original.addr.Admin}, original.args)...)
+	restore := []string{"backup", "restore", "region", location, "--embedded", "--data-dir", t.TempDir()}
+	runCLI(t, 1, "still serves; nothing was changed", append(restore, "--original-lost")...)
+	original.kill()
+	runCLI(t, 1, "or --original-lost after a disaster; nothing was changed", restore...)
+	runCLI(t, 0, "COPY", append(restore, "--as-copy", "drill", "--dry-run")...)
+	runCLI(t, 0, "this deployment replaces it", append(restore, "--original-lost")...)
+}

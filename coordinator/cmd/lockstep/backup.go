@@ -145,6 +145,7 @@ type backupRegionCmd struct {
 	timestamp
 	BarrierSchema  map[string]string `help:"A participant's barrier schema, if it is not dtm_barrier." placeholder:"NAME=SCHEMA"`
 	PostgresMethod string            `help:"How to read PostgreSQL: ${enum}. direct runs pg_dump on the server, which slows payments more the longer it runs. copy dumps a physical copy in TMPDIR, and needs the REPLICATION attribute. auto falls back from copy to direct with a warning." enum:"direct,copy,auto" default:"direct"`
+	GuardRestore   bool              `help:"Refuse to restore this backup as a deployment of its own without --as-copy or --original-lost. Recommended."`
 	AdminURL       string            `name:"admin-url" help:"With --embedded: the coordinator's admin URL. Defaults to --admin-addr. It requires the admin role." placeholder:"URL"`
 	AdminCa        string            `name:"admin-ca" help:"CA of the coordinator's certificate." placeholder:"FILE"`
 	AdminCert      string            `help:"Client certificate for --admin-url." placeholder:"FILE"`
@@ -175,6 +176,10 @@ func (c *backupRegionCmd) Run(e *env) (err error) {
 	}
 	out := &linePrinter{e: e}
 	source.Method, source.Warn = backup.Method(c.PostgresMethod), func(text string) { out.line("warning: " + text) }
+	source.Guarded = c.GuardRestore
+	if !c.GuardRestore {
+		slog.New(slog.NewTextHandler(e.err, nil)).Warn("a restore that cannot reach this deployment's coordinators will assume that it is lost; pass --guard-restore")
+	}
 	if cfg.RegionsFile != "" {
 		err := c.regions().with(e, func(e *env, o *opened) error {
 			index, participants, err := o.Membership().BackupScope(e.ctx, cfg.Region)

@@ -15,9 +15,10 @@ import (
 )
 
 type restoreRegionCmd struct {
-	Seed        bool `help:"Use another region's backup as the initial copy of this one." xor:"mode"`
-	NoSurvivors bool `help:"Restore although no other region has survived. Everything after the backup is lost." xor:"mode"`
-	DryRun      bool `help:"Run every check, and write nothing."`
+	Seed         bool `help:"Use another region's backup as the initial copy of this one." xor:"mode"`
+	NoSurvivors  bool `help:"Restore although no other region has survived. Everything after the backup is lost." xor:"mode"`
+	OriginalLost bool `help:"Confirm that the original deployment no longer runs. A backup with --guard-restore needs this or --as-copy, unless another region has survived."`
+	DryRun       bool `help:"Run every check, and write nothing."`
 	asCopy
 	regionStores
 }
@@ -71,6 +72,8 @@ func (c *restoreRegionCmd) Run(e *env) error {
 // mode chooses how to restore, and checks that the deployment's state allows it. It sets the target's index.
 func (c *restoreRegionCmd) mode(e *env, m *backup.Manifest, target *backup.Target) (backup.Mode, error) {
 	switch {
+	case c.OriginalLost && c.AsCopy != "":
+		return 0, usageError{errors.New("--original-lost and --as-copy exclude each other")}
 	case c.Seed && c.AsCopy != "":
 		return 0, usageError{errors.New("--seed and --as-copy exclude each other; seed a copy's further regions from a backup of that copy")}
 	case c.Seed && (m.Deployment == "" || m.Region == c.Region):
@@ -113,8 +116,15 @@ func (c *restoreRegionCmd) mark(e *env, l *backup.Local, target *backup.Target) 
 		}
 		to = backup.OriginOf(o.File)
 	}
+	isCopy := c.AsCopy != "" || l.Origin.Serves(e.ctx)
+	switch {
+	case isCopy && c.OriginalLost:
+		return errors.New("--original-lost: a coordinator of the original deployment still serves")
+	case l.Guarded && c.AsCopy == "" && !c.OriginalLost:
+		return errors.New("the backup was made with --guard-restore: pass --as-copy NAME for staging or a drill, or --original-lost after a disaster")
+	}
 	target.CopyName = c.AsCopy
-	target.Mark, err = l.MarkFor(to, c.AsCopy != "" || l.Origin.Serves(e.ctx))
+	target.Mark, err = l.MarkFor(to, isCopy)
 	return err
 }
 

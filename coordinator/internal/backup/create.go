@@ -23,6 +23,7 @@ type Source struct {
 	Etcd        Snapshot
 	EtcdPrefix  string
 	Origin      Origin
+	Guarded     bool
 	JournalURL  string
 	// Participants maps names to database URLs. BarrierSchemas has the schemas that are not the default.
 	Participants, BarrierSchemas map[string]string
@@ -75,6 +76,7 @@ func CreateRegion(ctx context.Context, store Store, source Source) (*Manifest, e
 	return create(ctx, store, func(l *Local) (err error) {
 		l.Kind, l.Region, l.RegionIndex, l.EtcdPrefix = OfRegion, source.Region, source.RegionIndex, source.EtcdPrefix
 		l.Origin = source.Origin
+		l.Guarded = source.Guarded
 		if l.Positions, err = readPositions(ctx, journalDB); err != nil {
 			return fmt.Errorf("read the journal: %w", err)
 		}

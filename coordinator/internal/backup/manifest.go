@@ -61,6 +61,8 @@ type Manifest struct {
 	// Positions holds the last event that the journal is known to have, by origin index and slot.
 	Positions map[int]map[int]uint64 `json:"positions,omitempty"`
 	Origin    Origin                 `json:"origin,omitzero"`
+	// Guarded means that a Standalone restore must say whether it is a copy.
+	Guarded bool `json:"guarded,omitempty"`
 }
 
 // File is one file of a backup.
