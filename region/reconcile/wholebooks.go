@@ -74,6 +74,9 @@ type bookCheck struct {
 	participant string
 	pass        *AccountPass
 	differing   map[replicaOf]*difference
+	// hastenedInVain counts the early retries that have failed in a row. Each doubles the pause before the next.
+	hastenedInVain int
+	isHastened     bool
 }
 
 // wholeFailed is how long after a check that failed the next one begins at the latest: whoever was away may be back.
@@ -172,7 +175,9 @@ func (w *Watch) due(places []place) (at place, due *bookCheck) {
 func (w *Watch) hastenFailedBooks() {
 	for at, c := range w.whole {
 		if c.done == nil && len(w.gaps[booksCheck(at)].skipped) > 0 {
-			c.next = c.rests
+			retry := c.begun.Add(c.took + max(c.took, w.retryAfter())<<min(c.hastenedInVain, 10))
+			c.next = slices.MinFunc([]time.Time{c.rests, retry}, time.Time.Compare)
+			c.isHastened = true
 		}
 	}
 }
@@ -184,6 +189,12 @@ func (w *Watch) checked(ctx context.Context, at place, c *bookCheck) {
 	if len(c.rep.Skipped) > 0 {
 		cycle = min(cycle, c.took+wholeFailed)
 	}
+	if len(c.rep.Skipped) == 0 {
+		c.hastenedInVain = 0
+	} else if c.isHastened {
+		c.hastenedInVain++
+	}
+	c.isHastened = false
 	c.done, c.rests, c.next = nil, c.begun.Add(cycle), c.begun.Add(max(cycle, w.booksInterval()))
 	if c.follows {
 		c.answered = c.begun.UnixMilli()

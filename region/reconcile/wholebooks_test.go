@@ -136,3 +136,14 @@ func TestAParticipantThatHangsDelaysNoOthersBooks(t *testing.T) {
 		t.Errorf("%v, %+v", found, w.at)
 	}
 }
+
+func TestAFailedCheckOfTheBooksIsRepeatedSoonAfterAGoodWindow(t *testing.T) {
+	at, begun := place{"east", "wallet"}, time.Now()
+	for inVain, want := range map[int]time.Duration{0: 2 * time.Second, 2: 5 * time.Second, 99: 80 * time.Second} {
+		c := &bookCheck{begun: begun, took: time.Second, rests: begun.Add(80 * time.Second), hastenedInVain: inVain}
+		w := &Watch{Interval: time.Second, whole: whole{at: c}, gaps: map[check]gaps{booksCheck(at): {skipped: []string{"refused"}}}}
+		if w.hastenFailedBooks(); c.next.Sub(begun) != want {
+			t.Errorf("after %d early retries, the next begins after %v, want %v", inVain, c.next.Sub(begun), want)
+		}
+	}
+}
