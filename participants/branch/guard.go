@@ -49,6 +49,7 @@ type Guard struct {
 	pair     *keyfiles.Value[*tls.Certificate]
 	ca       *keyfiles.Value[*keyfiles.Authorities]
 	logLimit *rate.Limiter
+	refused  refusedClients
 }
 
 // maxConnectionAge makes callers reconnect, and so present a renewed certificate before the old one becomes invalid.

@@ -24,7 +24,7 @@ func (g *Guard) GRPCOptions() []grpc.ServerOption {
 			if err := g.authorizeGRPC(ctx, info.FullMethod); err != nil {
 				return nil, err
 			}
-			return next(context.WithValue(ctx, guardedKey{}, true), request)
+			return next(context.WithValue(ctx, guardedKey{}, g), request)
 		}),
 		grpc.ChainStreamInterceptor(func(server any, stream grpc.ServerStream, info *grpc.StreamServerInfo, next grpc.StreamHandler) error {
 			if err := g.authorizeGRPC(stream.Context(), info.FullMethod); err != nil {

@@ -31,12 +31,16 @@ func (g *Guard) Server(addr string, handler http.Handler, apiPaths ...string) *h
 			return context.WithValue(ctx, connectedAtKey{}, time.Now())
 		},
 		Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			err := g.authorize(g.requestAudience(r, apiPaths), r.TLS)
+			need := g.requestAudience(r, apiPaths)
+			err := g.authorize(need, r.TLS)
+			if need == clientsToo {
+				g.noteClient(r, err)
+			}
 			if at, ok := r.Context().Value(connectedAtKey{}).(time.Time); err != nil || ok && time.Since(at) > maxConnectionAge {
 				w.Header().Set("Connection", "close")
 			}
 			if err == nil {
-				handler.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), guardedKey{}, true)))
+				handler.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), guardedKey{}, g)))
 				return
 			}
 			switch route := r.Method + " " + r.URL.RequestURI(); {

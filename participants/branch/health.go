@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
 	"strings"
@@ -13,6 +14,7 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
+	"github.com/lockstep-tx/lockstep/participants/internal/wholebatch"
 	"github.com/lockstep-tx/lockstep/region/protocol"
 	"github.com/lockstep-tx/lockstep/region/workhealth"
 )
@@ -140,7 +142,7 @@ func (c *clientCounts) report(ctx context.Context) map[string]any {
 	if !observes {
 		return nil
 	}
-	problem := c.jobs.problem(time.Now())
+	problem := cmp.Or(checkClientsAdmitted(ctx), c.jobs.problem(time.Now()))
 	if ready != nil {
 		ctx, cancel := context.WithTimeout(ctx, stallAfter)
 		defer cancel()
@@ -177,7 +179,7 @@ func (o *observedResponse) Unwrap() http.ResponseWriter { return o.ResponseWrite
 // serveHealth also reads the account tables, which a migration may have locked.
 func (p *Participant) serveHealth(w http.ResponseWriter, r *http.Request) {
 	if r.URL.Query().Has("stall") {
-		writeJSON(w, http.StatusOK, map[string]string{"stall": p.work.stall.Cause(p.barrier.DB(), stallQueries[p.barrier.Dialect()], stallAfter)})
+		writeJSON(w, http.StatusOK, map[string]string{"stall": p.work.causeOfStall(p.barrier)})
 		return
 	}
 	err := p.barrier.CheckWritable(r.Context())
@@ -195,9 +197,24 @@ func (p *Participant) serveHealth(w http.ResponseWriter, r *http.Request) {
 type callHealth struct {
 	workhealth.Tracker
 	stall workhealth.Stall
+	// lockedMillis is when a call last gave up waiting for a row's lock.
+	lockedMillis atomic.Int64
 }
 
 var stallQueries = map[barrier.Dialect]workhealth.StallQuery{barrier.PostgreSQL: workhealth.PostgresStall, barrier.MySQL: workhealth.MySQLStall}
+
+// causeOfStall returns why calls may be timing out, or "".
+func (h *callHealth) causeOfStall(b *barrier.Barrier) string {
+	const lockLasts = 8 * time.Second
+	if err := workhealth.CheckDescriptors(); err != nil {
+		return err.Error()
+	}
+	cause := h.stall.Cause(b.DB(), stallQueries[b.Dialect()], stallAfter)
+	if cause == "" && time.Since(time.UnixMilli(h.lockedMillis.Load())) < lockLasts { // Such waits can be too short to sample.
+		return "its database is stalled: another database transaction keeps an account's row locked"
+	}
+	return cause
+}
 
 func (h *callHealth) follow(jobs []*job) {
 	for _, j := range jobs {
@@ -205,6 +222,9 @@ func (h *callHealth) follow(jobs []*job) {
 		j.done = func(err error) {
 			if err == nil || Status(err) >= http.StatusInternalServerError { // A refusal may wrap a violated constraint.
 				h.Note(err)
+			}
+			if errors.Is(err, wholebatch.ErrLocked) {
+				h.lockedMillis.Store(time.Now().UnixMilli())
 			}
 			done(err)
 		}

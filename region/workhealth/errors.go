@@ -3,6 +3,7 @@ package workhealth
 import (
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -25,6 +26,8 @@ var (
 	// ignoredStates are the prefixes of SQLSTATE that are no fault of the work: connections, which probes follow,
 	// a transaction that has failed before, conflicts, cancels and shutdowns.
 	ignoredStates = []string{"08", "25P", "40", "57", "70"}
+	// statementLimit tells a server's time limit from a caller's cancel, which has the same SQLSTATE.
+	statementLimit = regexp.MustCompile(`statement timeout|max_statement_time`)
 )
 
 // faultIn reports whether a database server has rejected the work. Viewers read the result, so it leaves out the messages that quote values.
@@ -51,5 +54,5 @@ func serverFault(state, message string, quotesValues, ofServer bool) (Fault, boo
 		message = fmt.Sprintf("the server rejects a value (SQLSTATE %s); the log has its message", state)
 	}
 	isIgnored := slices.ContainsFunc(ignoredStates, func(prefix string) bool { return strings.HasPrefix(state, prefix) })
-	return Fault{Cause: message, OfServer: ofServer}, !isIgnored
+	return Fault{Cause: message, OfServer: ofServer}, !isIgnored || statementLimit.MatchString(message)
 }

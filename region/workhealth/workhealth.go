@@ -38,6 +38,7 @@ type Tracker struct {
 type series struct {
 	latest            Fault
 	first, last       time.Time
+	lastOfServer      time.Time
 	failed, succeeded int
 	endsInSuccess     bool
 }
@@ -85,7 +86,12 @@ func (s series) afterFailure(fault Fault, now time.Time) series {
 	s.failed++
 	s.endsInSuccess = false
 	s.last = now
-	s.latest = fault
+	if fault.OfServer {
+		s.lastOfServer = now
+	}
+	if fault.OfServer || now.Sub(s.lastOfServer) >= quietAfterSuccess { // A lesser error must not hide a full disk.
+		s.latest = fault
+	}
 	return s
 }
 
@@ -95,6 +101,6 @@ func (s series) fault(now time.Time) *Fault {
 		return nil
 	}
 	s.latest.ForMillis = lasted.Milliseconds()
-	s.latest.OfServer = s.latest.OfServer && now.Sub(s.last) < quietAfterSuccess
+	s.latest.OfServer = s.latest.OfServer && now.Sub(s.lastOfServer) < quietAfterSuccess
 	return &s.latest
 }

@@ -53,11 +53,23 @@ func TestAFaultKeepsTheServersMessageWithoutValues(t *testing.T) {
 		{&pgconn.PgError{Code: "42501", Message: "permission denied for table x"}, "permission denied", false},
 		{&pgconn.PgError{Code: "22P02", Message: "invalid input: secret"}, "22P02", false},
 		{&mysql.MySQLError{Number: 1062, Message: "Duplicate entry 'secret'"}, "rejects a value", false},
+		{&pgconn.PgError{Code: "57014", Message: "canceling statement due to statement timeout"}, "statement timeout", false},
+		{&pgconn.PgError{Code: "57014", Message: "canceling statement due to user request"}, "", false},
 		{&pgconn.PgError{Code: "40001"}, "", false},
 	} {
 		got, counts := faultIn(c.err)
 		if counts != (c.want != "") || !strings.Contains(got.Cause, c.want) || strings.Contains(got.Cause, "secret") || got.OfServer != c.ofServer {
 			t.Errorf("%v: %+v, counts: %v", c.err, got, counts)
 		}
+	}
+}
+
+func TestALesserErrorDoesNotHideAFullDisk(t *testing.T) {
+	var s series
+	for second, ofServer := range []bool{true, true, false} {
+		s = s.afterFailure(Fault{OfServer: ofServer}, time.Unix(int64(second), 0))
+	}
+	if got := s.fault(s.last); got == nil || !got.OfServer {
+		t.Errorf("the fault is %+v", got)
 	}
 }

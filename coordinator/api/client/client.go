@@ -200,6 +200,9 @@ func Dial(addr string, opts ...Option) (*Client, error) {
 	return &Client{conn: conn, api: apipb.NewCoordinatorClient(conn)}, nil
 }
 
+// Address returns the address that was given to Dial.
+func (c *Client) Address() string { return c.conn.Target() }
+
 // onThisMachine says that an address, with or without a resolver's scheme, is of the loopback or a socket file.
 func onThisMachine(addr string) bool {
 	if strings.HasPrefix(addr, "unix:") || strings.HasPrefix(addr, "unix-abstract:") {

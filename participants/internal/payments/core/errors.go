@@ -119,7 +119,17 @@ func Retryable(err error) bool {
 var addressPattern = regexp.MustCompile(`\S*://\S+|[^\s"]+:[0-9]{2,5}\b`)
 
 // WithoutAddresses removes internal addresses from a text for clients.
-func WithoutAddresses(text string) string { return addressPattern.ReplaceAllString(text, "(address)") }
+func WithoutAddresses(text string) string {
+	return addressPattern.ReplaceAllStringFunc(text, func(found string) string {
+		if timePattern.MatchString(found) {
+			return found
+		}
+		return "(address)"
+	})
+}
+
+// timePattern matches the start of an RFC 3339 time, which also has a colon before digits.
+var timePattern = regexp.MustCompile(`^\d{4}-\d\d-\d\dT[\d:]+$`)
 
 // accountConflicts are the problems of the account routes.
 var accountConflicts = map[Refusal]string{

@@ -26,3 +26,9 @@ func TestOnlyAnOlderReleasesTextSelectsARefusal(t *testing.T) {
 		}
 	}
 }
+
+func TestATimeIsNoAddress(t *testing.T) {
+	if got := WithoutAddresses("db:5432 expired at 2027-01-02T03:04:05Z"); got != "(address) expired at 2027-01-02T03:04:05Z" {
+		t.Error(got)
+	}
+}

@@ -12,11 +12,13 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"github.com/lockstep-tx/lockstep/coordinator/api/client"
@@ -129,9 +131,27 @@ func (s *Store) ReadAtHome(ctx context.Context, keys []string) (map[string]any, 
 // Ping returns an error unless this region's coordinator answers and knows the participant. It asks no other region.
 func (s *Store) Ping(ctx context.Context) error {
 	if _, err := s.coordinator.Read(ctx, &client.ReadRequest{Participant: s.name, EveryRegion: true}); err != nil {
-		return fmt.Errorf("%w, because the call to its --coordinator fails: %s", ErrUnavailable, status.Convert(err).Message())
+		flag := "--coordinator"
+		if dialled, hasAddress := s.coordinator.(*client.Client); hasAddress {
+			flag += " " + dialled.Address()
+		}
+		return fmt.Errorf("%w, because its %s %s", ErrUnavailable, flag, describePing(status.Convert(err)))
 	}
 	return nil
+}
+
+var notGRPC = regexp.MustCompile(`unexpected HTTP status code|unexpected content-type|looked like an HTTP/1.1|missing selected ALPN|no application protocol`)
+
+func describePing(failure *status.Status) string {
+	switch {
+	case notGRPC.MatchString(failure.Message()):
+		return "does not serve gRPC; give it the coordinators' --grpc-addr"
+	case failure.Code() == codes.DeadlineExceeded:
+		return "gives no answer; the coordinator or the load balancer there is frozen, overloaded or cut off"
+	case strings.HasSuffix(failure.Message(), `EOF"`):
+		return "closes new connections, as a load balancer without a ready coordinator does: " + failure.Message()
+	}
+	return "fails: " + failure.Message()
 }
 
 // Read returns accounts from their home regions, in the order of ids.
