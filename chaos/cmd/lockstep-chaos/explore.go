@@ -52,9 +52,6 @@ func (c *exploreCmd) Run(ctx context.Context, out io.Writer) error {
 }
 
 func (c *exploreCmd) drawer(r *scheduleRunner) func(seed uint64) retries.Schedule {
-	if c.Survive != "" {
-		return retries.DrawSurvival
-	}
 	noVolumes := volume.Probe()
 	if noVolumes != nil {
 		r.log.Printf("full disks need root, loop devices and ext4, so databases are killed instead: %v", noVolumes)
@@ -64,6 +61,9 @@ func (c *exploreCmd) drawer(r *scheduleRunner) func(seed uint64) retries.Schedul
 		r.log.Printf("no schedule has a wrong clock: %v", noClocks)
 	}
 	return func(seed uint64) retries.Schedule {
+		if c.Survive != "" {
+			return retries.DrawSurvival(seed).WithRoutineWork(noVolumes == nil, noClocks == nil)
+		}
 		return retries.Draw(seed, noVolumes == nil).WithRoutineWork(noVolumes == nil, noClocks == nil)
 	}
 }

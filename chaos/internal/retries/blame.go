@@ -55,6 +55,10 @@ func (f Fault) reachOf(label string) availability.Reach {
 
 // components returns the values of part.kind in status that describe a fault.
 func (f Fault) components() []string {
+	like := map[string]string{killOutage: kill, freezeOutage: kill, databaseOutage: killDatabase, linkOutage: partition, oneWayOutage: oneWay}
+	if kind := like[cmp.Or(f.Outage, killOutage)]; f.Kind == survive && kind != "" {
+		return append(Fault{Kind: kind}.components(), "operation", "recovery")
+	}
 	switch f.Kind {
 	case partition, oneWay:
 		return []string{"link", "replication", "calls"}
@@ -84,6 +88,11 @@ type headline struct {
 	Part     struct{ Kind, Region, From string }
 }
 
+// assignsBlame is false for a warning about a symptom, which may remain from an earlier fault.
+func (h headline) assignsBlame() bool {
+	return h.Critical || slices.Contains([]string{"region", "coordinator", "etcd", "journal", "participant", "kafka"}, h.Part.Kind)
+}
+
 // explains reports whether one of a scenario's faults is in the component that a headline blames.
 func (f Fault) explains(h headline) bool {
 	return slices.ContainsFunc(f.withInner(), func(f Fault) bool {
@@ -96,7 +105,7 @@ func (f Fault) explains(h headline) bool {
 // headlineLimit is for how long status may lead with a symptom whose cause it has not found yet.
 const headlineLimit = 30 * time.Second
 
-// requireHeadline fails if status keeps leading with a critical issue that no fault explains. The status watcher judges a green status.
+// requireHeadline fails if status keeps leading with a critical issue or a server that no fault explains. The status watcher judges a green status.
 func (p *player) requireHeadline(ctx context.Context) error {
 	if err := within(ctx, headlineLimit, func() error {
 		out, err := p.operate(ctx, nil, "region", "status", "-o", "json")
@@ -109,7 +118,7 @@ func (p *player) requireHeadline(ctx context.Context) error {
 		}
 		h := regions[0].Issues[0]
 		p.say("the headline blames %v: %.120s", h.Part, h.Summary)
-		return need(!h.Critical || p.outcome.Fault.explains(h), "it blames %+v: %s", h.Part, h.Summary)
+		return need(!h.assignsBlame() || p.outcome.Fault.explains(h), "it blames %+v: %s", h.Part, h.Summary)
 	}); err != nil {
 		return &Violation{"the headline names the failing component", err}
 	}

@@ -36,3 +36,13 @@ func TestAnyTwoKindsOfRoutineWorkOverlap(t *testing.T) {
 		t.Errorf("%d of %d pairs: %v", len(seen), want, seen)
 	}
 }
+
+func TestAWarningAboutKafkaIsNoHeadlineForADatabaseOutage(t *testing.T) {
+	for kind, isWrong := range map[string]bool{"journal": false, "kafka": true, "verification": false} {
+		var h headline
+		h.Part.Kind, h.Part.Region = kind, "west"
+		if got := h.assignsBlame() && !(Fault{Kind: survive, Outage: databaseOutage, Region: "west"}).explains(h); got != isWrong {
+			t.Errorf("%s counts as wrong: %v", kind, got)
+		}
+	}
+}

@@ -277,7 +277,7 @@ func (p *player) underLoad(ctx context.Context, f Fault, batches int) error {
 	if f.Kind == drift {
 		return p.driftUnderLoad(ctx, f.Region)
 	}
-	if f.Kind == survive {
+	if p.survives {
 		return p.survive(ctx, f, stopClients)
 	}
 	if p.allRequests {

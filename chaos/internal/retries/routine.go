@@ -25,13 +25,21 @@ const (
 
 var routineWork = []string{restartCoordinator, restartService, restartDatabase, restartKafka, switchover, wrongClock}
 
+// isRoutine reports whether a fault, and each that it contains, is routine work or a full disk.
+func (f Fault) isRoutine() bool {
+	return !slices.ContainsFunc(f.withInner(), func(f Fault) bool { return f.Kind != fullDisk && !slices.Contains(routineWork, f.Kind) })
+}
+
 // WithRoutineWork appends routine work or a full disk. Two times in three, another of these overlaps it in another region.
 // volumes and clocks say whether the machine can fill a disk and set a server's clock.
 func (s Schedule) WithRoutineWork(volumes, clocks bool) Schedule {
 	random := rand.New(rand.NewPCG(s.Seed, 2))
 	draw := func(region, except string) Fault {
 		// Backups and standbys do not fit on a volume.
-		needsRoom := func(f Fault) bool { return f.Region == region && (f.Restored || slices.Contains(disasters, f.Kind)) }
+		needsRoom := func(f Fault) bool {
+			replacesDisks := slices.Contains([]string{disksOutage, oldDisksOutage, expiredDisksOutage, unreplicatedOutage}, f.Outage)
+			return f.Region == region && (f.Restored || replacesDisks || slices.Contains(disasters, f.Kind))
+		}
 		isImpossible := map[string]bool{
 			fullDisk:   !volumes || slices.ContainsFunc(s.Scenarios, needsRoom),
 			switchover: slices.Contains(regionsWith(fullDisk, s.Scenarios), region),
@@ -82,6 +90,9 @@ func (p *player) restart(ctx context.Context, f Fault, stop, start func() error)
 		return err
 	}
 	if err := p.more(ctx, "clients keep sending", faultAttempts/2, Attempts); err != nil {
+		return err
+	}
+	if err := p.requireHeadline(ctx); err != nil {
 		return err
 	}
 	return start()

@@ -1,6 +1,7 @@
 package retries
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -57,7 +58,7 @@ func (u *unattended) warmUp(ctx context.Context) error {
 		return u.more(ctx, "the load opens accounts", 2, countOf(accountOpening))
 	}
 	began := time.Now()
-	err := u.probe(ctx, u.To, began)
+	err := u.probe(ctx, cmp.Or(u.To, u.Region), began)
 	u.outcome.Measures = Measures{Probe: time.Since(began)}
 	return err
 }

@@ -42,7 +42,7 @@ func TestInvalidSurvivalSchedulesAreRefused(t *testing.T) {
 func TestSurvivalDrawsAreValidAndCoverEveryOutage(t *testing.T) {
 	drawn := map[int]map[string]bool{2: {}, 3: {}}
 	for n := range 2 * len(drawnOutages) {
-		s := DrawSurvival(uint64(1000 + n))
+		s := DrawSurvival(uint64(1000+n)).WithRoutineWork(true, true)
 		if err := s.validate(); err != nil || s.Regions != 2+n%2 {
 			t.Fatalf("seed %d, %d regions: %v", s.Seed, s.Regions, err)
 		}

@@ -111,8 +111,9 @@ func (s Schedule) validateSurvival() error {
 	}
 	for _, f := range s.Scenarios {
 		switch {
+		case f.isRoutine():
 		case f.Kind != survive || len(f.During) > 0:
-			return fmt.Errorf("%s: %s cannot be combined with other faults", f, survive)
+			return fmt.Errorf("%s: %s cannot be combined with other faults than routine work", f, survive)
 		case f.Outage != "" && !slices.Contains(survivedOutages, f.Outage):
 			return fmt.Errorf(`%s: "outage" must be one of %q`, f, survivedOutages)
 		case !worksWith(f.Outage, s.Regions):

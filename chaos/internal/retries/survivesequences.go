@@ -20,6 +20,12 @@ import (
 const unavailableFor = 3 * survival.SilentFor
 
 func (u *unattended) playOutage(ctx context.Context) error {
+	if u.isRoutine() {
+		if err := u.inject(ctx, u.Fault); err != nil {
+			return err
+		}
+		return u.awaitProtected(ctx)
+	}
 	switch u.Outage {
 	case successiveOutage:
 		if err := u.loseAndRejoin(ctx, killOutage, u.Region); err != nil {
