@@ -93,11 +93,21 @@ func TestEachStoppedComponentIsNamedInStatusConsoleMetricsAndAlerts(t *testing.T
 		d.awaitGauge("east", cmp.Or(row.gauge, "lockstep_ready"), 1, 1)
 		eventually(t, time.Minute, impact.Alert+" is inactive", func() bool { return !strings.Contains(alerts(), impact.Alert) })
 
+		stoppedAt := time.Now()
 		restart := row.stop()
+		if row.kind != health.Arbiter {
+			out := runCLI(t, 0, "", "region", "status", "--context", d.file)
+			if mayBeRestarting := time.Since(stoppedAt) < 10*time.Second; mayBeRestarting && strings.Contains(out, "CRITICAL") {
+				t.Errorf("a restart would be critical:\n%s", out)
+			}
+		}
 		d.awaitOutput("region status", row.kind != health.Arbiter, row.named, impact.Effect, impact.Runbook)
 		b.see(row.named, impact.Effect, "participant wallet: up")
 		b.until(`scope.querySelector(%q)`, `.notice a[href="manual/`+impact.Runbook+`"]`)
 		b.until(`scope.querySelectorAll(".region.bad").length === (%t ? 1 : 0)`, strings.Contains(row.named, "east"))
+		if row.kind == health.Participant {
+			b.until(`scope.querySelector(".notice details.consequences:not([open]) li")`)
+		}
 		b.screenshot("down-" + string(row.kind))
 		if row.gauge != "" { // A dead region's metric is Prometheus's own up.
 			d.awaitGauge("east", row.gauge, 0, 0)
@@ -119,6 +129,18 @@ func TestEachStoppedComponentIsNamedInStatusConsoleMetricsAndAlerts(t *testing.T
 	perform(b, chromedp.EmulateViewport(700, 900))
 	b.until(`scope.querySelector("aside").offsetHeight < 110`)
 	b.screenshot("narrow")
+}
+
+func TestARegionsColourFollowsItsClients(t *testing.T) {
+	t.Parallel()
+	b := newBrowser(t, newControlAPI(t, embedded(t)).base)
+	perform(b, chromedp.Evaluate[bool](`Boolean(import(new URL("health.js", document.querySelector("script[type=module]").src)).then(({regionHealth}) => {
+		window.tones = [true, false].map((failing) => regionHealth({status: {}, components: [{up: true}], clients: {requests: 4, failed: 3, failing}}).tone).join()
+	}))`))
+	b.until(`window.tones !== undefined`)
+	if got := perform(b, chromedp.Evaluate[string](`window.tones`)); got != "bad,good" {
+		t.Errorf("with failing and recovered clients, the tones are %s", got)
+	}
 }
 
 func TestTheConsoleListsAPathWhoseRequestsAllWait(t *testing.T) {

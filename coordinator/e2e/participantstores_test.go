@@ -153,7 +153,7 @@ func TestANewDatabaseServerWaitsForASilentRegion(t *testing.T) {
 		standby := filepath.Join(t.TempDir(), "standby")
 		p.restartOn("west", standby, func() { noError(t, os.CopyFS(standby, os.DirFS(current))) })
 		current = standby
-		p.awaitOutput("region status", true, "participant payments in west is failing: its database server is new", "waits for the coordinators of east")
+		p.awaitOutput("region status", true, "participant payments in west is failing: its database server is new", "waits for the coordinators of east", "--old-server-stopped --reason")
 		p.wantUnavailable("west", "POST", "/accounts/deposits", deposit(key))
 	}
 

@@ -89,14 +89,17 @@ func (c *Client) peer(addr string) (peerpb.PeerClient, error) {
 	return peerpb.NewPeerClient(conn), nil
 }
 
-// Answers reports whether a coordinator answers on the connection that carries requests to it. It need not be ready.
-func (c *Client) Answers(ctx context.Context, addr string) bool {
+// Probe fails unless a coordinator answers on the connection that carries requests to it. It need not be ready.
+func (c *Client) Probe(ctx context.Context, addr string) error {
 	conn, err := c.connection(addr)
 	if err != nil {
-		return false
+		return err
 	}
 	_, err = healthpb.NewHealthClient(conn).Check(ctx, &healthpb.HealthCheckRequest{})
-	return status.Code(err) != codes.Unavailable && status.Code(err) != codes.DeadlineExceeded
+	if result := status.Convert(err); result.Code() == codes.Unavailable || result.Code() == codes.DeadlineExceeded {
+		return errors.New(result.Message())
+	}
+	return nil
 }
 
 func (c *Client) connection(addr string) (*grpc.ClientConn, error) {

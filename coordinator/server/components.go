@@ -39,6 +39,7 @@ func (s *Server) probeComponents(ctx context.Context) (components []health.Compo
 		}
 		probes.Go(func() {
 			n, err := s.regions.place.CheckParticipant(ctx, &part)
+			s.connections.Note(health.Target{Kind: health.Database, Region: s.cfg.Region, Name: part.Name}, time.Since(began), err)
 			component := s.participantComponent(ctx, &part, err)
 			component.Cause = access.MaskURLs(component.Cause) // Viewers can read it.
 			mu.Lock()
@@ -49,7 +50,7 @@ func (s *Server) probeComponents(ctx context.Context) (components []health.Compo
 			}
 		})
 	}
-	members := s.regions.arbiter.CheckMembers(ctx)
+	members := s.probeMembers(ctx)
 	probes.Wait()
 	markOverloaded(components, func(name string) paths.Progress {
 		return s.paths.Progress(paths.Key{Kind: paths.Calls, Entry: s.cfg.Region, Home: s.cfg.Region, Participant: name}, began)
@@ -97,6 +98,7 @@ func (s *Server) serveComponents(w http.ResponseWriter, r *http.Request) {
 	stalls := make(chan map[string]health.Component, 1)
 	go func() { stalls <- s.stalledParticipants(r.Context()) }()
 	components, _ := s.probeComponents(r.Context())
+	s.explainSilence(r.Context(), components)
 	explainStalls(components, <-stalls)
 	s.markFencesAhead(r.Context(), components)
 	respondJSON(w, r, components, nil)
@@ -133,7 +135,7 @@ func (g componentGauges) Collect(to chan<- prometheus.Metric) {
 		gauge(memberUpDesc, oneIf(c.Up), c.Name)
 		if c.Up {
 			handshakes.Go(func() {
-				expiry, err := g.s.memberCertificateExpiry(c.Name)
+				expiry, err := g.s.memberCertificateExpiry(c.Name, probeTimeout)
 				if err != nil {
 					g.s.log.Warn("could not read an arbiter member's certificate", "member", c.Name, "err", err)
 				}
@@ -167,7 +169,7 @@ func (s *Server) slotsAtRisk() map[slot.Policy]int {
 }
 
 // memberCertificateExpiry returns Unix seconds. It connects anew, because an open connection would not show a renewal.
-func (s *Server) memberCertificateExpiry(endpoint string) (float64, error) {
+func (s *Server) memberCertificateExpiry(endpoint string, limit time.Duration) (float64, error) {
 	f := s.regions.file
 	address, https := strings.CutPrefix(endpoint, "https://")
 	if strings.HasPrefix(endpoint, "http://") || !https && f.ArbiterCa == "" && f.ArbiterCert == "" {
@@ -177,7 +179,7 @@ func (s *Server) memberCertificateExpiry(endpoint string) (float64, error) {
 	if err != nil {
 		return 0, err
 	}
-	conn, err := tls.DialWithDialer(&net.Dialer{Timeout: probeTimeout}, "tcp", address, config)
+	conn, err := tls.DialWithDialer(&net.Dialer{Timeout: limit}, "tcp", address, config)
 	if err != nil {
 		return 0, err
 	}

@@ -26,12 +26,14 @@ const readyGrace = 5 * time.Second
 func (s *Server) buildMonitors(context.Context) error {
 	s.monitors = []*health.Monitor{
 		{Name: "etcd", Probe: func(ctx context.Context) error { return etcdadmin.CheckWritable(ctx, s.etcd, etcdstore.Prefix) }},
-		{Name: "journal", Probe: s.journal.CheckWritable},
+		{Name: "journal", Probe: s.probeJournal},
 	}
 	if s.regions != nil {
 		s.monitors = append(s.monitors, &health.Monitor{Name: "kafka", Probe: s.regions.replica.CheckKafka})
 	}
 	for _, m := range s.monitors {
+		probe, target := m.Probe, health.Target{Kind: health.Kind(m.Name), Region: s.cfg.Region}
+		m.Probe = func(ctx context.Context) error { return s.noteProbe(target, func() error { return probe(ctx) }) }
 		options := prometheus.GaugeOpts{Name: "lockstep_dependency_up", Help: "1 if the last probe of the dependency succeeded, and it accepts real writes.", ConstLabels: prometheus.Labels{"dependency": m.Name}}
 		err := s.metrics.Registry().Register(prometheus.NewGaugeFunc(options, func() float64 {
 			cause, _ := s.failureOf(m)
@@ -43,6 +45,12 @@ func (s *Server) buildMonitors(context.Context) error {
 	}
 	ready := prometheus.GaugeOpts{Name: "lockstep_ready", Help: "1 if /readyz succeeds."}
 	return errors.Join(s.metrics.Registry().Register(prometheus.NewGaugeFunc(ready, func() float64 { return oneIf(s.ready()) })), s.metrics.Registry().Register(pathGauges{s}))
+}
+
+// probeJournal also starts the search for what slow writes wait for, so that the first status has the answer.
+func (s *Server) probeJournal(ctx context.Context) error {
+	s.journal.SlowWrites()
+	return s.journal.CheckWritable(ctx)
 }
 
 // unready returns why the coordinator should get no requests, or "". The text is shown without authentication.

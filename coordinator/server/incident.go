@@ -9,7 +9,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/lockstep-tx/lockstep/coordinator/internal/control"
-	"github.com/lockstep-tx/lockstep/coordinator/internal/health"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/text"
 )
 
@@ -72,7 +71,7 @@ func incidentOf(status *control.Status) prometheus.Metric {
 		return prometheus.MustNewConstMetric(incidentDesc, prometheus.GaugeValue, 0, "", "", "")
 	}
 	issue := status.Issues[0]
-	if _, isServer := health.Impacts[issue.Part.Kind]; !isServer {
+	if issue.Part.MayQuoteClients() {
 		issue.Part.Name = ""
 		issue.Summary = "lockstep region status has the cause"
 	}

@@ -49,6 +49,7 @@ func (s *Server) participantComponent(ctx context.Context, part *registry.Partic
 }
 
 // stalledParticipants asks those whose calls or probes keep failing what their databases wait for.
+// It uses open connections, because a process without file descriptors accepts no new one.
 func (s *Server) stalledParticipants(ctx context.Context) map[string]health.Component {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
@@ -64,7 +65,7 @@ func (s *Server) stalledParticipants(ctx context.Context) map[string]health.Comp
 			continue
 		}
 		all.Go(func() {
-			switch cause, err := paths.ReadStall(ctx, s.regions.fresh, part.Endpoints[region]); {
+			switch cause, err := paths.ReadStall(ctx, s.regions.http, part.Endpoints[region]); {
 			case err != nil: // Its probe reports a participant that does not answer.
 				s.log.Debug("could not ask a participant what its database waits for", "participant", part.Name, "err", err)
 			case cause != "":

@@ -50,8 +50,15 @@ func (s *Server) refuseWhile(reason string, wait func() error) error {
 
 // hostAndAdminPort tells an operator where this process runs.
 func (s *Server) hostAndAdminPort() string {
-	address := s.listen.admin.Addr().(*net.TCPAddr)
-	if host, err := os.Hostname(); err == nil && address.IP.IsUnspecified() {
+	listened := s.cfg.AdminAddr
+	if s.listen.admin != nil {
+		listened = s.listen.admin.Addr().String()
+	}
+	address, err := net.ResolveTCPAddr("tcp", listened)
+	if err != nil {
+		return listened
+	}
+	if host, err := os.Hostname(); err == nil && (address.IP == nil || address.IP.IsUnspecified()) {
 		return net.JoinHostPort(host, strconv.Itoa(address.Port))
 	}
 	return address.String()

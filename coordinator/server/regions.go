@@ -240,6 +240,8 @@ func (s *Server) runRegions(ctx context.Context, g *errgroup.Group) {
 	g.Go(func() error { s.regions.unreplicated.Run(ctx); return nil })
 	g.Go(func() error { s.regions.seed.Run(ctx); return nil })
 	g.Go(func() error { s.regions.prober.Run(ctx); return nil })
+	g.Go(func() error { s.watchConnections(ctx); return nil })
+	g.Go(func() error { s.watchDescriptors(ctx); return nil })
 	g.Go(func() error { s.rememberArbiter(ctx); return nil })
 	g.Go(func() error { s.reportTopic(ctx); return nil })
 	g.Go(func() error { s.regions.takeover.ForgetDecisions(ctx); return nil })
@@ -297,6 +299,7 @@ func (s *Server) mountRegions(mux *http.ServeMux) {
 	mux.HandleFunc("POST /v1/region/unstop", func(w http.ResponseWriter, req *http.Request) {
 		serveUnstop(r.place.Deployment(), r.replica.Unstop, s.log)(w, req)
 	})
+	servesSince := time.Now()
 	mux.HandleFunc("GET /v1/region/status", func(w http.ResponseWriter, _ *http.Request) {
 		st := RegionStatus{Status: r.replica.Status(), Member: s.member.ID, Version: s.version, NowMillis: time.Now().UnixMilli(), Slots: map[slot.Status]int{}, ArbiterMillis: -1, Applied: r.applier.Applied(), ApplyLag: r.applier.Lag(), ApplyStuck: r.applier.Stuck()}
 		if m := r.place.Owners(); m != nil {
@@ -320,6 +323,9 @@ func (s *Server) mountRegions(mux *http.ServeMux) {
 		st.Diverged = slices.DeleteFunc(r.place.Diverged(), func(d place.Diverged) bool { return !s.runner.Recovering(d.Slot) })
 		st.Deployment, st.Failing = r.identity.ID, s.failing()
 		st.Degraded, st.FailingMillis = s.degraded(), s.failingMillis()
+		st.Connections = s.troubledConnections()
+		st.UpMillis = time.Since(servesSince).Milliseconds()
+		st.SlowJournal = s.journal.SlowWrites()
 		st.BoundLiftedMillis = s.boundLiftedFor().Milliseconds()
 		st.ReadsRecordFormat = commonRecordFormat(s.runner.View())
 		st.KeepFinishedMillis, st.KeepOutcomesMillis = s.cfg.KeepFinished.Milliseconds(), s.cfg.KeepOutcomes.Milliseconds()

@@ -95,7 +95,8 @@ type Server struct {
 	databases     *participantstore.Witness
 	storeRecovery *storerecovery.Service
 
-	paths paths.Tracker
+	paths       paths.Tracker
+	connections health.Connections
 	// staleCallMillis is when a participant last refused a call's epoch.
 	staleCallMillis atomic.Int64
 
@@ -133,8 +134,9 @@ func open(ctx context.Context, cfg *config.Config, version string, log *slog.Log
 	}
 	s := &Server{TrimEvery: min(trimEvery, max(cfg.KeepFinished, time.Second)), cfg: cfg, version: version, log: log, clock: clock.New(), journalURLFile: journalURLFile}
 	for _, step := range []func(context.Context) error{
-		s.openSecurity, s.openKeyset, s.openListeners, s.openFront, s.chooseKeyRule, timed(s.openStore), timed(s.openJournal), timed(s.openLastKnown), s.awaitRegions,
-		timed(s.openConfinement), timed(s.bindAndNoteStores), timed(s.openParticipantStores), s.build, s.admitStores, timed(s.trackReplication), s.buildMonitors, s.registerGauges, s.registerShardGauges,
+		s.noted(s.openSecurity), s.noted(s.openKeyset), s.noted(s.openListeners), s.openFront, s.chooseKeyRule,
+		s.noted(timed(s.openStore)), s.noted(timed(s.openJournal)), timed(s.openLastKnown), s.noted(s.awaitRegions),
+		timed(s.openConfinement), s.noted(timed(s.bindAndNoteStores)), timed(s.openParticipantStores), s.noted(s.build), s.admitStores, timed(s.trackReplication), s.buildMonitors, s.registerGauges, s.registerShardGauges,
 	} {
 		if err := step(ctx); err != nil {
 			return nil, errors.Join(err, s.Close())
@@ -198,7 +200,7 @@ func (s *Server) openStore(ctx context.Context) error {
 		s.embedded, s.etcd = e, e.Client()
 		s.onClose(e.Close)
 	} else {
-		s.front.say("the etcd cluster is asked for the first time")
+		s.front.say("waiting for an answer from its --etcd-endpoints")
 		cli, err := services.Etcd(ctx, c)
 		if err != nil {
 			return fmt.Errorf("etcd-endpoints: %w", err)
@@ -218,7 +220,7 @@ func (s *Server) openStore(ctx context.Context) error {
 }
 
 func (s *Server) openJournal(ctx context.Context) error {
-	s.front.say("the journal is opened")
+	s.front.say("waiting for an answer from its --journal-url")
 	j, err := journal.OpenFollowing(ctx, s.cfg.JournalAddress(), s.journalURLFile)
 	if err != nil {
 		return fmt.Errorf("journal-url: %w", err)

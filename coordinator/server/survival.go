@@ -100,7 +100,7 @@ func (s *Server) probeForReport(ctx context.Context, phase survival.Phase) (repo
 	var probes sync.WaitGroup
 	probes.Go(func() { report.FailingService, report.LacksService = s.failingService(ctx) })
 	probes.Go(func() { report.Unreachable = s.controlService().Monitor().Unreachable(ctx, s.cfg.Region, probeTimeout) })
-	probes.Go(func() { report.Blocked = s.blockedRegions(ctx) })
+	probes.Go(func() { report.Blocked = s.probeConnections(ctx) })
 	probes.Wait()
 	report.Draining = s.stopping.Load()
 	report.Stalled = s.regions.takeover.Stalled()

@@ -178,6 +178,7 @@ func (j *Journal) appendWith(ctx context.Context, rows []engine.Row, insert func
 	if err != nil || len(batch) == 0 {
 		return err
 	}
+	defer j.work.begin()()
 	err = j.retry(ctx, func(attempt int) error {
 		// Two coordinators that go through the same gids in one order do not wait for each other in a circle. That
 		// costs the order of arrival, which is that of listings, and happens only when slots move: so it is done once a

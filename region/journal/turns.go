@@ -143,6 +143,7 @@ func apart(some []*turn) {
 
 func write(ctx context.Context, some []*turn) (err error) {
 	j := some[0].w.a.j
+	defer j.work.begin()()
 	defer func() { j.work.applies.Note(err) }()
 	return j.retry(ctx, func(int) error {
 		return j.inTx(ctx, func(tx *sql.Tx) error {

@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
+	"sync/atomic"
+	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
@@ -19,6 +21,29 @@ import (
 type work struct {
 	appends, applies workhealth.Tracker
 	stall            workhealth.Stall
+	// overdue counts the running writes that have taken slowWrite. overdueMillis is when the last such one ended.
+	overdue, overdueMillis atomic.Int64
+}
+
+const slowWrite = 1500 * time.Millisecond
+
+// begin times a write.
+func (w *work) begin() (end func()) {
+	timer := time.AfterFunc(slowWrite, func() { w.overdue.Add(1) })
+	return func() {
+		if !timer.Stop() {
+			w.overdueMillis.Store(time.Now().UnixMilli())
+			w.overdue.Add(-1)
+		}
+	}
+}
+
+// SlowWrites is Stall while real writes are slow, which a probe may not show. It returns "" otherwise.
+func (j *Journal) SlowWrites() string {
+	if j.work.overdue.Load() > 0 || time.Since(time.UnixMilli(j.work.overdueMillis.Load())) < 2*slowWrite {
+		return j.Stall()
+	}
+	return ""
 }
 
 // Stall returns what the server has recently waited for, or "". It asks in the background, so call it repeatedly while writes fail.

@@ -3,6 +3,7 @@
 package journal
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -49,4 +50,31 @@ func TestAJournalThatRejectsAppendsHasAFaultAlthoughItsProbePasses(t *testing.T)
 			t.Errorf("the fault lacks the server's message: %+v", fault)
 		}
 	})
+}
+
+func TestSlowAppendsAreExplainedAlthoughTheProbePasses(t *testing.T) {
+	t.Parallel()
+	j := open(t, databases["postgres"](t))
+	for _, statement := range []string{
+		"CREATE FUNCTION slow() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(4); RETURN NULL; END'",
+		"CREATE TRIGGER slow AFTER INSERT ON lockstep_journal EXECUTE FUNCTION slow()",
+	} {
+		_, err := j.write.ExecContext(t.Context(), statement)
+		succeed(t, err)
+	}
+	appended := make(chan error, 1)
+	appended <- nil
+	for round := 0; !strings.Contains(j.SlowWrites(), "PgSleep"); time.Sleep(100 * time.Millisecond) {
+		if len(appended) == 0 {
+			continue
+		}
+		succeed(t, <-appended)
+		succeed(t, j.CheckWritable(t.Context()))
+		if round++; round > 10 {
+			t.Fatal("the slow appends were not explained")
+		}
+		rows := payments(fmt.Sprint("slow", round), 1)
+		go func() { appended <- j.Append(t.Context(), rows) }()
+	}
+	succeed(t, <-appended)
 }

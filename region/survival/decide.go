@@ -227,6 +227,7 @@ func (v *View) depose(region, why string) Action {
 	m := v.Roster.Regions[region]
 	m.Covered = m.State == Current
 	m.LeftMillis = cmp.Or(m.LeftMillis, v.NowMillis)
+	m.Why = why
 	m.State = Out
 	if v.ownsSlots(region) {
 		m.Displaced = true

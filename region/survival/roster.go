@@ -69,6 +69,8 @@ type Member struct {
 	Trimmed bool `json:"trimmed,omitempty"`
 	// LeftMillis is the Unix time at which it was last Current, or 0 if it is.
 	LeftMillis int64 `json:"left_ms,omitempty"`
+	// Why says why it was put out, until it is Current. Only status reads it.
+	Why string `json:"why,omitempty"`
 }
 
 // Roster is stored as JSON, and changes only by comparison with its revision. It is never changed in place.
@@ -84,6 +86,7 @@ func (m Member) in(state State) Member {
 	m.Trimmed = false
 	if state == Current {
 		m.LeftMillis = 0
+		m.Why = ""
 	}
 	return m
 }

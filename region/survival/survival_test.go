@@ -2,6 +2,7 @@ package survival
 
 import (
 	"reflect"
+	"strings"
 	"testing"
 	"time"
 
@@ -112,6 +113,11 @@ func TestDecide(t *testing.T) {
 				change(v)
 			}
 			got := Decide(*v)
+			if why, isDeposed := strings.CutPrefix(got.Why, "it is out, because "); isDeposed && c.want.Then != nil {
+				m := c.want.Then.Regions[got.Region]
+				m.Why = why
+				c.want.Then = c.want.Then.with(got.Region, m)
+			}
 			if got.Why = ""; !reflect.DeepEqual(got, c.want) {
 				t.Errorf("got %+v then %v, want %+v then %v", got, got.Then, c.want, c.want.Then)
 			}

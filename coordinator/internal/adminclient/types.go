@@ -4,6 +4,7 @@ import (
 	"maps"
 
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/health"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/paths"
 	"github.com/lockstep-tx/lockstep/region/place"
 	"github.com/lockstep-tx/lockstep/region/replica"
@@ -22,6 +23,12 @@ type RegionStatus struct {
 	Degraded map[string]string `json:"degraded,omitempty"`
 	// FailingMillis has for how long each of those has failed, where that is known.
 	FailingMillis map[string]int64 `json:"failing_ms,omitempty"`
+	// Connections has what this coordinator cannot reach, or only slowly.
+	Connections []health.Connection `json:"connections,omitempty"`
+	// UpMillis is for how long this coordinator has served.
+	UpMillis int64 `json:"up_ms,omitempty"`
+	// SlowJournal says what the journal's writes wait for, while they are slow.
+	SlowJournal string `json:"slow_journal,omitempty"`
 	// BoundLiftedMillis is for how much longer an operator has lifted --max-unreplicated-age.
 	BoundLiftedMillis int64 `json:"bound_lifted_ms,omitempty"`
 	// Version is the program's version. NowMillis is the coordinator's clock in Unix milliseconds.

@@ -115,6 +115,9 @@ interface AdminclientRegionStatus {
   failing?: Record<string, string> | null;
   degraded?: Record<string, string> | null;
   failing_ms?: Record<string, number> | null;
+  connections?: Array<HealthConnection> | null;
+  up_ms?: number;
+  slow_journal?: string;
   bound_lifted_ms?: number;
   version: string;
   now_ms: number;
@@ -878,6 +881,15 @@ interface HealthComponent {
   runbook?: string;
   alert?: string;
   critical?: boolean;
+}
+
+interface HealthConnection {
+  kind: string;
+  region?: string;
+  name?: string;
+  error?: string;
+  took_ms?: number;
+  for_ms: number;
 }
 
 interface PathsPath {

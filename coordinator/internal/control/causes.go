@@ -29,6 +29,12 @@ func (p Part) String() string {
 	return health.Component{Kind: p.Kind, Region: p.Region, Name: p.Name}.String()
 }
 
+// MayQuoteClients is false if the part's issues have only the errors of servers and of the links between them.
+func (p Part) MayQuoteClients() bool {
+	_, isServer := health.Impacts[p.Kind]
+	return !isServer && p.Kind != partLink && p.Kind != partArbiterLink
+}
+
 // The kinds of parts that are no servers. The values are part of the HTTP API.
 const (
 	partClock        health.Kind = "clock"
@@ -67,7 +73,11 @@ func explains(cause, effect *Issue) bool {
 		return is(health.Arbiter) && strings.Contains(effect.Summary, health.WaitingForArbiter)
 	case health.Journal, health.Participant, health.Kafka: // They may share a server, a disk or a network.
 		mayShareProcess := is(health.Participant) && e.Kind == health.Participant && lastClause(cause.Summary) == lastClause(effect.Summary)
-		return c.Region == e.Region && (mayShareProcess || haveSameError(cause.Summary, effect.Summary))
+		hasStalled := strings.Contains(cause.Summary, noAnswer) || strings.Contains(cause.Summary, "is stalled")
+		mayShareStall := is(health.Journal, health.Participant) && hasStalled && strings.Contains(effect.Summary, noAnswer+" from its database")
+		return c.Region == e.Region && (mayShareProcess || mayShareStall || haveSameError(cause.Summary, effect.Summary))
+	case health.ArbiterMember:
+		return is(health.Arbiter) && cause.slowsPayments
 	case partArbiterLink:
 		return is(health.Arbiter)
 	case partLink, partReplication:
@@ -109,15 +119,17 @@ func haveSameError(a, b string) bool {
 
 // mayFailPayments is false for a warning that must not take the blame for a critical issue.
 func (i *Issue) mayFailPayments() bool {
-	return i.Critical || slices.Contains([]health.Kind{partArbiterLink, partLink, partBound, partOperation}, i.Part.Kind)
+	return i.Critical || i.slowsPayments || slices.Contains([]health.Kind{partArbiterLink, partLink, partBound, partOperation}, i.Part.Kind)
 }
 
 // lastsUntilTakeover reports whether requests may have failed only until others took the slots of a region or a coordinator.
-// Such a cause is a mere warning afterwards, and explains no lasting failure.
+// Such a cause is a mere warning afterwards, and explains no lasting failure elsewhere.
 func lastsUntilTakeover(cause, effect *Issue) bool {
 	switch cause.Part.Kind {
 	case health.Region:
-		return effect.hasEnded
+		return effect.hasEnded || cause.justFailedOver
+	case health.Etcd, health.Journal, health.Kafka: // Clients may still enter a region that was failed over.
+		return effect.Part.From == cause.Part.Region
 	case health.Coordinator:
 		isInItsSlots := effect.Part.Kind == partTransactions && effect.Part.Region == cause.Part.Region
 		return isInItsSlots && millis(effect.FailingMillis) < paths.Window
@@ -178,7 +190,10 @@ func rootCauses(issues []Issue) []int {
 				cause := &issues[c]
 				return explains(cause, effect) && (cause.mayFailPayments() || !effect.Critical || lastsUntilTakeover(cause, effect))
 			}
-			if at := slices.IndexFunc(earlier, isCause); at >= 0 {
+			isFailedCause := func(c int) bool { return isCause(c) && !issues[roots[c]].slowsPayments }
+			if at := slices.IndexFunc(earlier, isFailedCause); at >= 0 {
+				roots[i] = roots[earlier[at]]
+			} else if at := slices.IndexFunc(earlier, isCause); at >= 0 {
 				roots[i] = roots[earlier[at]]
 			}
 			earlier = append(earlier, i)

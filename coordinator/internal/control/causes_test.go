@@ -79,7 +79,7 @@ func TestOneIncidentHasOneHeadline(t *testing.T) {
 
 func TestUnrelatedFaultsKeepTheirOwnHeadlines(t *testing.T) {
 	status := regionsWithFailingClients(20_000)
-	status.Arbiter = append(status.Arbiter, health.Observed(health.ArbiterMember, "", "c", io.EOF))
+	status.Arbiter = append(status.Arbiter, health.Observed(health.ArbiterMember, "", "c", io.EOF), health.Component{Up: true}, health.Component{Up: true})
 	status.Regions[0].Status.Failing = map[string]string{"etcd": "no leader"}
 	status.Regions[1].Components = []health.Component{health.Observed(health.Participant, "west", "pay", io.EOF)}
 	status.Regions[0].Coordinators[0].OffsetMillis = (8 * time.Hour).Milliseconds()

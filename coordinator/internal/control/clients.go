@@ -38,6 +38,7 @@ func clientOutcomes(all []paths.Path) ClientOutcomes {
 }
 
 // FailedShare returns the share of requests that fail in the regions that answer.
+// Unlike the headline, it keeps a region with a silent participant, because an alert cannot say that those clients are left out.
 func (status *Status) FailedShare() float64 {
 	var failed, requests int
 	for _, r := range status.Regions {

@@ -7,11 +7,13 @@ import (
 	"maps"
 	"net/http"
 	"slices"
+	"strings"
 	"sync"
 
 	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/health"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/services"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/text"
 	"github.com/lockstep-tx/lockstep/region/slot"
 	"github.com/lockstep-tx/lockstep/region/storecheck"
 )
@@ -52,6 +54,9 @@ func (s Monitor) addComponents(ctx context.Context, out *Status, arbiterErr erro
 	var all sync.WaitGroup
 	for i := range out.Regions {
 		r := &out.Regions[i]
+		if r.Error != "" && arbiterErr == nil {
+			all.Go(func() { r.distress = s.distress(ctx, r.Region) })
+		}
 		if r.Status == nil {
 			for k := range r.Components {
 				r.Components[k].Impact = health.Impacts[health.Region]
@@ -94,24 +99,22 @@ func (status *Status) addIssues(l *issueList) {
 	if !status.Arbiter[0].Up {
 		status.addArbiterOutage(l)
 	} else {
-		for _, member := range status.Arbiter[1:] {
-			l.addFailing(rankRedundancy, member, Action{Kind: CheckArbiter})
-		}
+		l.addMembers(status.Arbiter[1:])
 	}
 	for _, r := range status.Regions {
 		if r.Status != nil {
 			l.addStuck(&r)
 		}
-		for _, c := range r.Components {
+		for _, c := range r.busiestFirst() {
 			switch needsDecision := c.Store == string(storecheck.NewServer) || c.Confined != ""; {
 			case needsDecision:
 				l.addFailing(rankDecision, c, participantAction(c))
 			case c.Kind == health.Participant:
-				l.addFailing(rankAccounts, c, participantAction(c))
+				l.addFailing(rankAccounts, r.withScope(c), participantAction(c))
 			}
 		}
 		if r.Status != nil && r.Away+r.Lost > 0 {
-			l.addReturned(&r)
+			l.addReturned(&r, status.Survival.whyOut(r.Region))
 		}
 		for _, risk := range r.AtRisk {
 			l.addAtRisk(r.Region, risk)
@@ -119,9 +122,47 @@ func (status *Status) addIssues(l *issueList) {
 	}
 }
 
+// busiestFirst lets the participant that clients use most lead those that fail with it.
+func (r *Region) busiestFirst() []health.Component {
+	load := map[string]int{}
+	if r.Status != nil {
+		for _, path := range r.Status.Paths {
+			load[path.Participant] += path.Succeeded + path.Failed
+		}
+	}
+	return slices.SortedStableFunc(slices.Values(r.Components), func(a, b health.Component) int { return load[b.Name] - load[a.Name] })
+}
+
+// addMembers is for an arbiter that answers reads. It may still refuse writes, as under an alarm.
+func (l *issueList) addMembers(members []health.Component) {
+	action := Action{Kind: CheckArbiter, Note: "repair the member, and start it on its own data directory"}
+	failing := slices.DeleteFunc(slices.Clone(members), func(c health.Component) bool { return c.Up })
+	if 2*len(failing) > len(members) {
+		runbook := health.Impacts[health.Arbiter].Runbook
+		if strings.Contains(failing[0].Cause, "NOSPACE") {
+			runbook = "runbooks/arbiter-full.md"
+		}
+		issue := l.add(rankLink, runbook, verifyAfterRepair, "the arbiter answers reads, but most of its members are failing: %s", text.ShortenCause(failing[0].Cause, 300))
+		issue.about(health.Arbiter, "")
+		issue.slowsPayments = true
+	}
+	for _, member := range failing {
+		l.addFailing(rankRedundancy, member, action)
+	}
+}
+
 // addArbiterOutage states the outage's real effect.
 func (status *Status) addArbiterOutage(l *issueList) {
 	majority, action := status.Arbiter[0], Action{Kind: CheckArbiter}
+	var causes []string
+	for _, member := range status.Arbiter[1:] {
+		if !member.Up {
+			causes = append(causes, member.Name+": "+strings.Trim(lastClause(member.Cause), ` "`))
+		}
+	}
+	if len(causes) > 0 {
+		majority.Cause = "no majority answers from here: " + strings.Join(causes, "; ")
+	}
 	for _, r := range status.Regions {
 		if r.Status == nil {
 			continue
@@ -137,7 +178,7 @@ func (status *Status) addArbiterOutage(l *issueList) {
 }
 
 // addReturned reports a region that runs again after a failover. Only the operator knows whether its original disks still exist.
-func (l *issueList) addReturned(r *Region) {
+func (l *issueList) addReturned(r *Region, whyOut string) {
 	rank, action := rankRecovery, Action{Kind: RecoverRegion, Region: r.Region}
 	impact := health.Impact{Runbook: "runbooks/region-returned.md"}
 	if r.Lost > 0 { // Recovery ends the at-risk policy, so it comes first.
@@ -149,7 +190,7 @@ func (l *issueList) addReturned(r *Region) {
 			impact.Runbook += "#when-to-use---disks-lost"
 		}
 	}
-	l.addImpact(rank, impact, action, "region %s has returned, and %d of its slots are still failed over", r.Region, cmp.Or(r.Away, r.Lost)).about(partRecovery, r.Region)
+	l.addImpact(rank, impact, action, "region %s has returned, and %d of its slots are still failed over%s", r.Region, cmp.Or(r.Away, r.Lost), whyOut).about(partRecovery, r.Region)
 }
 
 func disksLostNote(region string) string {

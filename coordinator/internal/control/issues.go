@@ -33,6 +33,8 @@ type Issue struct {
 
 	// hasEnded means that the issue only counts recent failures.
 	hasEnded bool
+	// slowsPayments marks a warning that can explain failing requests. justFailedOver does so only for recent failures.
+	slowsPayments, justFailedOver bool
 }
 
 const liftRunbook = "runbooks/arbiter-lost.md#lift-the-bound"
@@ -83,7 +85,10 @@ func (l *issueList) addFailing(rank int, c health.Component, action Action) {
 	if c.Cause == health.ErrStarting.Error() {
 		state, c.Effect, c.Critical = "not in use yet", "", false
 	}
-	issue := l.addImpact(rank, c.Impact, action, "%s is %s: %s", c, state, text.ShortenCause(text.WithoutJSON(c.Cause), 300))
+	if c.Kind == health.Etcd && strings.Contains(c.Cause, "space exceeded") {
+		c.Runbook = "runbooks/etcd-full.md"
+	}
+	issue := l.addImpact(rank, c.Impact, action, "%s is %s: %s", c, state, text.ShortenCause(inWords(text.WithoutJSON(c.Cause)), 400))
 	issue.Part = Part{Kind: c.Kind, Region: c.Region, Name: c.Name}
 	issue.FailingMillis = c.FailingMillis
 }
@@ -98,7 +103,10 @@ func issues(regions []Region, operation string, drift DriftStatus, more ...func(
 		case r.Status != nil:
 			list.addRegion(r, lost)
 			list.addAccounts(r)
+			list.addSlowJournal(r)
+			list.addArbiterLink(r)
 			list.addLinks(r, regions, lost)
+			list.addConnections(r, regions)
 		case len(r.Refused) > 0:
 		case !r.failedOver(): // Otherwise the next steps are in the region that took its slots.
 			list.addUnreachable(r, regions)
@@ -137,7 +145,7 @@ func (l *issueList) addUnreachable(r *Region, regions []Region) {
 	if r.owned() > 0 && survivor >= 0 {
 		action = Action{Kind: WatchRegion, From: r.Region, To: regions[survivor].Region}
 	}
-	issue := l.addImpact(rankStopped, impact, action, "region %s does not answer: %s", r.Region, text.ShortenCause(text.WithoutJSON(r.Error), 200))
+	issue := l.addImpact(rankStopped, impact, action, "region %s does not answer: %s", r.Region, r.whySilent())
 	issue.about(health.Region, r.Region)
 	if survivor < 0 || r.Rejects {
 		return
@@ -149,7 +157,7 @@ func (l *issueList) addUnreachable(r *Region, regions []Region) {
 
 func (l *issueList) addRegion(r *Region, lost map[string]int) {
 	if r.Error != "" {
-		l.addImpact(rankStopped, health.Impacts[health.Coordinator], Action{Kind: ShowDetails}, "some coordinators in %s do not answer (%s): %s", r.Region, r.State, text.Shorten(r.Error, 200)).about(health.Coordinator, r.Region)
+		l.addImpact(rankStopped, health.Impacts[health.Coordinator], Action{Kind: ShowDetails}, "some coordinators in %s do not answer (%s): %s", r.Region, r.State, r.whySilent()).about(health.Coordinator, r.Region)
 	}
 	if diverged := r.Status.Diverged; len(diverged) > 0 {
 		l.add(rankStopped, "runbooks/divergence.md", Action{Kind: ListDivergence}, "%d transactions of %s must be posted: %s", len(diverged), r.Region, text.Shorten(diverged[0].Why, 200))
@@ -188,7 +196,7 @@ func (l *issueList) addAccounts(r *Region) {
 			c.Critical = false
 		}
 		c.FailingMillis = r.Status.FailingMillis[strings.TrimSpace(string(c.Kind)+" "+c.Name)]
-		l.addFailing(rankAccounts, c, Action{Kind: VerifyRegions, Note: "after you have repaired that server"})
+		l.addFailing(rankAccounts, r.withScope(c), Action{Kind: VerifyRegions, Note: "after you have repaired that server"})
 	}
 	if reason := r.Status.ApplyStuck; reason != "" {
 		impact, action := health.Impact{Runbook: "runbooks/handover-stuck.md"}, Action{Kind: ListParticipants}
@@ -212,9 +220,6 @@ func (l *issueList) addAccounts(r *Region) {
 func (l *issueList) addLinks(r *Region, regions []Region, lost map[string]int) {
 	const runbook = "runbooks/link-down.md"
 	verify := Action{Kind: VerifyRegions}
-	if ms := r.Status.ArbiterMillis; silent(ms) {
-		l.add(rankLink, runbook, Action{Kind: CheckRegion, Region: r.Region}, "%s cannot reach the arbiter (last response: %s), so its global decisions wait", r.Region, Age(ms)).about(partArbiterLink, r.Region)
-	}
 	if r.Status.Lagging != "" {
 		impact := health.Impact{Effect: "New transactions there use global durability, or get 503 if they cannot.", Runbook: runbook}
 		l.addImpact(rankLink, impact, verify, "%s", text.Shorten(r.Status.Lagging, 200)).about(partBound, r.Region)

@@ -208,7 +208,7 @@ func participantAction(c health.Component) Action {
 		return Action{Kind: ArbiterRestored, Note: "after you have stopped any copy; then scan for drift"}
 	}
 	if c.Store == "" {
-		return Action{Kind: ListParticipants}
+		return Action{Kind: ListParticipants, Note: "shows its address; repair its process or its database there"}
 	}
 	if c.Store == string(storecheck.Several) {
 		return Action{Kind: RecoverParticipant, Region: c.Region, Note: "after all of its processes use one database"}

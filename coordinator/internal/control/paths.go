@@ -1,6 +1,7 @@
 package control
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/http"
@@ -39,10 +40,11 @@ func (l *issueList) addPaths(regions []Region) {
 		}
 	}
 	slices.SortStableFunc(failing, func(a, b paths.Path) int {
-		return slices.Index(layers, health.Kind(a.Kind)) - slices.Index(layers, health.Kind(b.Kind))
+		return cmp.Or(slices.Index(layers, health.Kind(a.Kind))-slices.Index(layers, health.Kind(b.Kind)), b.Failed-a.Failed)
 	})
 	impact := health.Impact{Runbook: pathRunbook, Critical: true}
-	if !slices.ContainsFunc(slices.Concat(l[:]...), func(i Issue) bool { return i.mayFailPayments() }) {
+	hasCause := slices.ContainsFunc(slices.Concat(l[:]...), func(i Issue) bool { return i.mayFailPayments() })
+	if len(failing) > 0 && !hasCause && !knowsItsCause(failing[0]) && !l.addSlowest(regions) {
 		impact.Effect = unexplained + commonCallee(failing)
 	}
 	for _, path := range failing {
@@ -51,13 +53,24 @@ func (l *issueList) addPaths(regions []Region) {
 			impact.Effect = strings.TrimSpace(fmt.Sprintf("%s The last failure was %v ago. Without another, this clears automatically within %v of it.",
 				impact.Effect, millis(path.LastFailureMillis).Round(time.Second), paths.Window))
 		}
-		issue := l.addImpact(rankPaths, impact, Action{Kind: VerifyRegions}, "%s: %s", text.Escape(path.String()), text.ShortenCause(path.Problem(paths.Linger), 400))
+		issue := l.addImpact(rankPaths, impact, Action{Kind: VerifyRegions}, "%s: %s", text.Escape(path.String()), text.ShortenCause(problemOf(path), 600))
 		issue.Part = Part{Kind: health.Kind(path.Kind), From: path.Entry, Region: path.Home, Name: text.Escape(path.Participant)}
 		issue.FailingMillis = path.FailingMillis
 		issue.hasEnded = hasEnded
 		impact.Effect = "" // The first issue says it for all.
 	}
 	l.addWaits(regions)
+}
+
+// knowsItsCause reports whether a service says why it cannot serve its clients.
+func knowsItsCause(path paths.Path) bool { return path.Kind == paths.Clients && path.ProbeError != "" }
+
+// problemOf adds the probe's error to the counts, because that names a cause where a request has often only timed out.
+func problemOf(path paths.Path) string {
+	if path.ProbeError != "" && path.ProbeError != path.Error {
+		path.Error = text.ShortenCause(path.Error, 120) + "; the probe fails: " + path.ProbeError
+	}
+	return inWords(path.Problem(paths.Linger))
 }
 
 // addWaits reports the requests that have no outcome until a failed region has recovered.

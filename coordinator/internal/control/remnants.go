@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/internal/dial"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/health"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/text"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/witness"
 	"github.com/lockstep-tx/lockstep/region/registry"
@@ -65,4 +66,25 @@ func (s Monitor) remnants(ctx context.Context, region string) string {
 		return "Only its coordinators seem down, so try restarting them before a failover. Still accepting connections: " + up + "."
 	}
 	return "Also unreachable there: " + down + ". Still accepting connections: " + up + "."
+}
+
+// distress returns the recent message of a region's coordinator that cannot be asked, or "".
+func (s Monitor) distress(ctx context.Context, region string) string {
+	ctx, cancel := context.WithTimeout(ctx, remnantTimeout)
+	defer cancel()
+	message, _, err := health.ReadDistress(ctx, s.Arbiter, region)
+	age := time.Since(time.UnixMilli(message.AtMillis))
+	if err != nil || age > health.DistressLasts { // The region's own error is shown in any case.
+		return ""
+	}
+	return text.Escape(fmt.Sprintf("coordinator %s reported %v ago that %s", message.Address, max(0, age).Round(time.Second), message.Cause))
+}
+
+// whySilent says why some or all of the region's coordinators do not answer.
+func (r *Region) whySilent() string {
+	seen := text.ShortenCause(inWords(text.WithoutJSON(r.Error)), 300)
+	if r.distress == "" {
+		return seen
+	}
+	return r.distress + " (" + seen + ")"
 }

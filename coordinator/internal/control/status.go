@@ -58,6 +58,9 @@ type Region struct {
 	Retention RetentionStatus `json:"retention,omitzero"`
 	// remnants says what else is reachable if no coordinator answers.
 	remnants string
+	// distress is the last message of a coordinator that does not answer.
+	distress   string
+	viewpoints []viewpoint
 	// Components has its coordinators and, if one answers, its stores and participants.
 	Components []health.Component `json:"components,omitempty"`
 	// AtRisk has the policies of the accounts that were failed over from it.
@@ -209,6 +212,7 @@ func mergeStatuses(name string, results []adminclient.CoordinatorStatus) Region 
 			errs = append(errs, err)
 			continue
 		}
+		r.viewpoints = append(r.viewpoints, viewpoint{text.Host(results[i].Address), results[i].Status.ArbiterMillis, results[i].Status.Connections})
 		r.merge(&results[i].Status)
 		r.Coordinators = append(r.Coordinators, results[i].Coordinator)
 	}
@@ -242,6 +246,9 @@ func (r *Region) merge(st *adminclient.RegionStatus) {
 	sum.WantsSurvival = sum.WantsSurvival || st.WantsSurvival
 	sum.ArbiterRestored = sum.ArbiterRestored || st.ArbiterRestored
 	sum.ApplyStuck = cmp.Or(sum.ApplyStuck, st.ApplyStuck)
+	sum.UpMillis = min(sum.UpMillis, st.UpMillis)
+	sum.SlowJournal = cmp.Or(sum.SlowJournal, st.SlowJournal)
+	sum.Connections = slices.Concat(sum.Connections, st.Connections)
 	sum.Stuck = sum.Stuck.Merge(st.Stuck)
 	sum.NotKept = cmp.Or(sum.NotKept, st.NotKept)
 	sum.Lagging = cmp.Or(sum.Lagging, st.Lagging)

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/lockstep-tx/lockstep/coordinator/internal/health"
-	"github.com/lockstep-tx/lockstep/coordinator/internal/text"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/paths"
 	"github.com/lockstep-tx/lockstep/region/failover"
 	"github.com/lockstep-tx/lockstep/region/slot"
 	"github.com/lockstep-tx/lockstep/region/survival"
@@ -45,10 +45,25 @@ func (status *Status) addFailedOver(l *issueList) {
 	impact := health.Impact{Effect: "The other regions serve its accounts. It rejoins automatically once it runs.", Runbook: survivalRunbook}
 	for _, r := range status.Regions {
 		if r.Status == nil && len(r.Refused) == 0 && r.failedOver() {
-			l.addImpact(rankStopped, impact, Action{Kind: CheckRegion, Region: r.Region}, "region %s was failed over, and does not answer: %s",
-				r.Region, text.ShortenCause(text.WithoutJSON(r.Error), 200)).about(health.Region, r.Region)
+			issue := l.addImpact(rankStopped, impact, Action{Kind: CheckRegion, Region: r.Region}, "region %s was failed over, and does not answer: %s", r.Region, r.whySilent())
+			issue.about(health.Region, r.Region)
+			issue.justFailedOver = status.hasJustLeft(r.Region)
 		}
 	}
+}
+
+// hasJustLeft uses a survivor's clock, because one of those has dated the failover.
+func (status *Status) hasJustLeft(region string) bool {
+	left := status.Survival.roster.Regions[region].LeftMillis
+	return left > 0 && slices.ContainsFunc(status.Regions, func(r Region) bool { return r.Status != nil && millis(r.Status.NowMillis-left) < paths.Window })
+}
+
+// whyOut returns a clause with the reason for a region's automatic failover, or "".
+func (s *Survival) whyOut(region string) string {
+	if s == nil || s.roster.Regions[region].Why == "" {
+		return ""
+	}
+	return ", because " + s.roster.Regions[region].Why
 }
 
 func (status *Status) hasAutomaticOperation() bool {

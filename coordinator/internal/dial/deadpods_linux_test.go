@@ -145,7 +145,7 @@ func TestTheAllowListAppliesToEachAddress(t *testing.T) {
 func TestForwardingPassesDeadPods(t *testing.T) {
 	client := peer.NewClient(nil)
 	defer client.Close()
-	if !client.Answers(t.Context(), startGRPC(t)) {
+	if client.Probe(t.Context(), startGRPC(t)) != nil {
 		t.Error("the live coordinator was not reached")
 	}
 }
