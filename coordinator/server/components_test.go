@@ -21,7 +21,7 @@ func TestAnArbiterMembersCertificateExpiryIsRead(t *testing.T) {
 	}
 	for file, want := range map[string]float64{ca: float64(member.Certificate().NotAfter.Unix()), "": math.Inf(1)} {
 		s := &Server{regions: &regions{file: &topology.File{ArbiterCa: file}}}
-		if got, err := s.memberCertificateExpiry(member.Listener.Addr(, probeTimeout).String()); got != want || err != nil {
+		if got, err := s.memberCertificateExpiry(member.Listener.Addr().String(), probeTimeout); got != want || err != nil {
 			t.Errorf("with the CA %q: %v, %v; want %v", file, got, err, want)
 		}
 	}
