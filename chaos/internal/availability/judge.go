@@ -3,6 +3,7 @@ package availability
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/lockstep-tx/lockstep/chaos/check"
 	"github.com/lockstep-tx/lockstep/chaos/history"
@@ -10,6 +11,7 @@ import (
 
 // Reach says which requests a fault may fail. The zero value allows none.
 // A request uses the region that it enters, and every region that is a home of one of its accounts during the scenario.
+// A repeat also uses each region that may have begun an earlier attempt, because it waits for that work.
 type Reach struct {
 	// Any allows the requests that use one of these regions.
 	Any []string
@@ -54,9 +56,12 @@ func unanswered(ops []history.Op) []history.Op {
 }
 
 func (t Trace) spared(reachOf func(fault string) Reach) (spared []history.Op) {
-	homes := t.homes()
+	homes, begunIn := t.homes(), map[string][]string{}
 	for _, op := range t.Ops {
-		used := slices.Concat([]string{op.Region}, homes[op.From], homes[op.To])
+		used := slices.Concat([]string{op.Region}, begunIn[op.Gid], homes[op.From], homes[op.To])
+		if mayHaveArrived := op.Outcome == history.Unknown && !strings.Contains(op.Error, "connection refused"); mayHaveArrived {
+			begunIn[op.Gid] = append(begunIn[op.Gid], op.Region)
+		}
 		isReached := slices.ContainsFunc(t.Windows, func(w check.Window) bool { return w.Injected <= op.End && reachOf(w.Fault).includes(used) })
 		if !isReached && slices.ContainsFunc(t.Windows, func(w check.Window) bool { return overlaps(op, w) }) {
 			spared = append(spared, op)
