@@ -81,7 +81,8 @@ func explains(cause, effect *Issue) bool {
 	case partArbiterLink:
 		return is(health.Arbiter)
 	case partLink, partReplication:
-		return is(health.Region, health.Etcd, health.Journal) && isAtEitherEnd || is(health.Kafka) && c.Region == e.From ||
+		isCallersFault := is(health.Participant) && c.Region == e.From && strings.Contains(cause.Summary, onlySome) && lastClause(cause.Summary) == lastClause(effect.Summary)
+		return isCallersFault || is(health.Region, health.Etcd, health.Journal) && isAtEitherEnd || is(health.Kafka) && c.Region == e.From ||
 			is(partLink, partReplication) && isOnSameLink || is(health.Arbiter) && e.Kind == partReplication
 	case partBound:
 		return !is(health.Participant)

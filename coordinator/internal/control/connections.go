@@ -44,11 +44,13 @@ func (v viewpoint) failureOf(target health.Target) health.Connection {
 	return health.Connection{}
 }
 
+const onlySome = "cannot use it, so check the settings and the network there"
+
 // withScope says so if a failing component works for some of the region's coordinators.
 func (r *Region) withScope(c health.Component) health.Component {
 	failing, longest := r.failuresOf(health.Target{Kind: c.Kind, Region: c.Region, Name: c.Name})
 	if !c.Up && len(failing) < len(r.viewpoints) && millis(longest.ForMillis) >= lastingAfter {
-		c.Cause = fmt.Sprintf("only %s cannot use it, so check the settings and the network there: %s", r.nameOf(failing), c.Cause)
+		c.Cause = fmt.Sprintf("only %s %s: %s", r.nameOf(failing), onlySome, c.Cause)
 	}
 	return c
 }

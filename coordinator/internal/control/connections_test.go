@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/lockstep-tx/lockstep/coordinator/internal/health"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/paths"
 	"github.com/lockstep-tx/lockstep/region/slot"
 	"github.com/lockstep-tx/lockstep/region/survival"
 )
@@ -44,6 +45,14 @@ func TestTheHeadlineComparesTheCoordinators(t *testing.T) {
 				slow := health.Connection{Target: health.Target{Kind: kind, Region: "east"}, TookMillis: took, ForMillis: 20_000}
 				east.viewpoints[0].connections = append(east.viewpoints[0].connections, slow)
 			}
+		},
+		"participant pay in east is failing: only coordinator a": func(_ *Status, east, _ *Region) {
+			east.Components = []health.Component{health.Observed(health.Participant, "east", "pay", errors.New("bad certificate"))}
+			east.viewpoints[0].connections = append(failed(health.Participant, "east", "pay"), failed(health.Participant, "west", "pay")...)
+		},
+		"requests of clients to idle in east: the probe fails: its balancer": func(_ *Status, east, west *Region) {
+			east.Status.Paths[0] = paths.Path{Key: paths.Key{Kind: paths.Clients, Entry: "east", Home: "east", Participant: "idle"}, ProbeError: "its balancer"}
+			west.Status.Paths = nil
 		},
 		"journal in west is slow: a trigger": func(_ *Status, _, west *Region) { west.Status.SlowJournal = "a trigger" },
 		"the arbiter answers reads, but most of its members are failing: NOSPACE": func(s *Status, _, _ *Region) {

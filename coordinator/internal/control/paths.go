@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"math"
 	"net/http"
 	"slices"
 	"strings"
@@ -40,7 +41,7 @@ func (l *issueList) addPaths(regions []Region) {
 		}
 	}
 	slices.SortStableFunc(failing, func(a, b paths.Path) int {
-		return cmp.Or(slices.Index(layers, health.Kind(a.Kind))-slices.Index(layers, health.Kind(b.Kind)), b.Failed-a.Failed)
+		return cmp.Or(slices.Index(layers, health.Kind(a.Kind))-slices.Index(layers, health.Kind(b.Kind)), evidenceOf(b)-evidenceOf(a))
 	})
 	impact := health.Impact{Runbook: pathRunbook, Critical: true}
 	hasCause := slices.ContainsFunc(slices.Concat(l[:]...), func(i Issue) bool { return i.mayFailPayments() })
@@ -48,7 +49,7 @@ func (l *issueList) addPaths(regions []Region) {
 		impact.Effect = unexplained + commonCallee(failing)
 	}
 	for _, path := range failing {
-		hasEnded := path.ProbeError == "" && millis(path.LastFailureMillis) >= justEnded
+		hasEnded := failuresHaveEnded(path)
 		if hasEnded {
 			impact.Effect = strings.TrimSpace(fmt.Sprintf("%s The last failure was %v ago. Without another, this clears automatically within %v of it.",
 				impact.Effect, millis(path.LastFailureMillis).Round(time.Second), paths.Window))
@@ -64,6 +65,23 @@ func (l *issueList) addPaths(regions []Region) {
 
 // knowsItsCause reports whether a service says why it cannot serve its clients.
 func knowsItsCause(path paths.Path) bool { return path.Kind == paths.Clients && path.ProbeError != "" }
+
+// evidenceOf orders the paths of one kind: a known cause first, and then by their failures.
+func evidenceOf(path paths.Path) int {
+	if knowsItsCause(path) {
+		return math.MaxInt
+	}
+	return path.Failed
+}
+
+// failuresHaveEnded allows for the time between two reports of a service.
+func failuresHaveEnded(path paths.Path) bool {
+	quiet := millis(path.LastFailureMillis)
+	if path.Kind == paths.Clients {
+		quiet -= paths.ProbeEvery
+	}
+	return path.ProbeError == "" && quiet >= justEnded
+}
 
 // problemOf adds the probe's error to the counts, because that names a cause where a request has often only timed out.
 func problemOf(path paths.Path) string {

@@ -1,6 +1,7 @@
 package control
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 
@@ -29,11 +30,11 @@ func TestWhatTheFailingCallsHaveInCommonIsNamed(t *testing.T) {
 }
 
 func TestAPathWhoseFailuresHaveStoppedSaysWhenItClears(t *testing.T) {
-	for age, clears := range map[int64]bool{100: false, 5000: true} {
+	for age, clears := range map[int64]bool{100: false, 5000: false, 9000: true} {
 		path := paths.Path{Key: paths.Key{Kind: paths.Clients}, Failed: 100, FirstFailureMillis: 20_000, LastFailureMillis: age}
 		var list issueList
 		list.addPaths([]Region{{Status: &adminclient.RegionStatus{Paths: []paths.Path{path}}}})
-		if got := list[rankPaths]; len(got) != 1 || strings.Contains(got[0].Effect, "5s ago. Without another, this clears automatically within 30s") != clears {
+		if got := list[rankPaths]; len(got) != 1 || strings.Contains(got[0].Effect, fmt.Sprint(age/1000, "s ago. Without another, this clears automatically within 30s")) != clears {
 			t.Errorf("%d ms after the last failure: %+v", age, got)
 		}
 	}
