@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/lockstep-tx/lockstep/chaos/check"
 	"github.com/lockstep-tx/lockstep/chaos/history"
@@ -11,7 +12,7 @@ import (
 
 // Reach says which requests a fault may fail. The zero value allows none.
 // A request uses the region that it enters, and every region that is a home of one of its accounts during the scenario.
-// A repeat also uses each region that may have begun an earlier attempt, because it waits for that work.
+// For takeoverLimit, a repeat also uses each region that may have begun an earlier attempt, because it waits for that work.
 type Reach struct {
 	// Any allows the requests that use one of these regions.
 	Any []string
@@ -27,6 +28,9 @@ func (r Reach) includes(used []string) bool {
 
 // Single attempts time out on a busy machine without any fault. A violation is a tenth of a fault's spared attempts, and at least fewestFailures.
 const fewestFailures = 5
+
+// takeoverLimit covers the 10 seconds after which a payment service continues a payment that another has begun.
+const takeoverLimit = 15 * time.Second
 
 // Judge examines the attempts that overlap a fault and are beyond the reach of every fault so far.
 // A healed fault keeps its reach, because its recovery may still run.
@@ -56,11 +60,16 @@ func unanswered(ops []history.Op) []history.Op {
 }
 
 func (t Trace) spared(reachOf func(fault string) Reach) (spared []history.Op) {
-	homes, begunIn := t.homes(), map[string][]string{}
+	homes, unfinished := t.homes(), map[string][]history.Op{}
 	for _, op := range t.Ops {
-		used := slices.Concat([]string{op.Region}, begunIn[op.Gid], homes[op.From], homes[op.To])
+		used := slices.Concat([]string{op.Region}, homes[op.From], homes[op.To])
+		for _, earlier := range unfinished[op.Gid] {
+			if time.Duration(op.Start-earlier.End) < takeoverLimit {
+				used = append(used, earlier.Region)
+			}
+		}
 		if mayHaveArrived := op.Outcome == history.Unknown && !strings.Contains(op.Error, "connection refused"); mayHaveArrived {
-			begunIn[op.Gid] = append(begunIn[op.Gid], op.Region)
+			unfinished[op.Gid] = append(unfinished[op.Gid], op)
 		}
 		isReached := slices.ContainsFunc(t.Windows, func(w check.Window) bool { return w.Injected <= op.End && reachOf(w.Fault).includes(used) })
 		if !isReached && slices.ContainsFunc(t.Windows, func(w check.Window) bool { return overlaps(op, w) }) {

@@ -27,6 +27,7 @@ func TestOnlyFailuresBeyondAFaultsReachAreViolations(t *testing.T) {
 		"a failed-over account":   {east, append(attempts(1, history.OK, 1, "west", "east"), inWest...), 0},
 		"begun in the region":     {east, append([]history.Op{{Region: "east", Outcome: history.Unknown, Error: "EOF"}}, inWest...), 0},
 		"turned away there":       {east, append([]history.Op{{Region: "east", Outcome: history.Unknown, Error: "connection refused"}}, inWest...), 1},
+		"never taken over":        {east, append([]history.Op{{Region: "east", Outcome: history.Unknown, End: -int64(takeoverLimit)}}, inWest...), 1},
 		"before the fault":        {east, attempts(5, history.Unknown, 1, "west", "west"), 0},
 		"refusals":                {east, attempts(5, history.Fail, 15, "west", "west"), 0},
 		"a tenth":                 {east, append(attempts(45, history.OK, 15, "west", "west"), inWest...), 1},
