@@ -49,8 +49,8 @@ func repeatable(t *testing.T, database string) map[string]func(context.Context) 
 }
 
 // The standby is missing. Cancelling the waits does at once what a client's timeout does after 10 s: the commits become visible.
+// It is not parallel, because a cancelled wait also fails the commits that other tests have in flight; see sqlconn.Replicated.
 func TestNothingIsAcknowledgedWithoutTheSynchronousStandby(t *testing.T) {
-	t.Parallel()
 	d := startPostgresFrom(t, installedPostgres(t))
 	p, writes := startPayments(t, d.url("owner"), "ann"), repeatable(t, d.url("owner"))
 	requireStandby := func(name string) {
