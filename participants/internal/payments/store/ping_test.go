@@ -21,7 +21,7 @@ func TestPingNamesAnAddressThatDoesNotServeGRPC(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := (&Store{coordinator: coordinator}).Ping(t.Context()); !strings.Contains(fmt.Sprint(err), address+" does not serve gRPC") {
+	if err := (&Store{coordinator: coordinator.MergeReads("gateway")}).Ping(t.Context()); !strings.Contains(fmt.Sprint(err), address+" does not serve gRPC") {
 		t.Error(err)
 	}
 	if err := coordinator.Close(); err != nil {

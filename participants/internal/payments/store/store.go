@@ -132,7 +132,7 @@ func (s *Store) ReadAtHome(ctx context.Context, keys []string) (map[string]any, 
 func (s *Store) Ping(ctx context.Context) error {
 	if _, err := s.coordinator.Read(ctx, &client.ReadRequest{Participant: s.name, EveryRegion: true}); err != nil {
 		flag := "--coordinator"
-		if dialled, hasAddress := s.coordinator.(*client.Client); hasAddress {
+		if dialled, hasAddress := s.coordinator.(interface{ Address() string }); hasAddress {
 			flag += " " + dialled.Address()
 		}
 		return fmt.Errorf("%w, because its %s %s", ErrUnavailable, flag, describePing(status.Convert(err)))
