@@ -5,9 +5,10 @@ import "errors"
 // The causes of the SDK's own refusals. The client of an Execute finds them in the label lockstep.abort_cause.
 const (
 	// CauseRefused is that of a refusal without a more specific cause.
-	CauseRefused       = "refused"
-	CauseAccountAtRisk = "account_at_risk"
-	CauseAccountClosed = "account_closed"
+	CauseRefused        = "refused"
+	CauseAccountAtRisk  = "account_at_risk"
+	CauseAccountClosed  = "account_closed"
+	CauseAccountNotOpen = "account_not_open"
 )
 
 // Cause is an error that names why a try is refused. Wrap it in the refusal, or give an error of your own the method RefusalCause.

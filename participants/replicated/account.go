@@ -19,6 +19,9 @@ type account struct {
 	// stored and storedRow are the record and the row as the batch read them.
 	stored    record
 	storedRow string
+	// shownRow is storedRow before it was completed. overwrites and needsExactRow are those of projection.Change.
+	shownRow                  string
+	overwrites, needsExactRow bool
 	// isNew means that lockstep_account has no record of the account yet. changed means that the batch must write it.
 	isNew, changed bool
 	// holdsIntact and postingsIntact mean that the batch has found no such entry lost.
@@ -52,15 +55,18 @@ func (s *store) update(ctx context.Context, tx *sql.Tx, id string, change func(*
 	return b.write(ctx)
 }
 
-// readRow returns "" if the author's row is missing.
-func (s *store) readRow(ctx context.Context, tx *sql.Tx, id string) (string, error) {
+// readRow returns "" if the author's row is missing. recorded is the state that it should show.
+func (s *store) readRow(ctx context.Context, tx *sql.Tx, id, recorded string) (string, error) {
 	rows, err := s.table.readAll(ctx, tx, nil, []string{id})
-	return rows[id], err
+	if err != nil {
+		return "", err
+	}
+	return s.table.complete(nil, id, rows[id], recorded)
 }
 
 // verifyRow reads a row back after a write.
 func (s *store) verifyRow(ctx context.Context, tx *sql.Tx, id, want string) error {
-	got, err := s.readRow(ctx, tx, id)
+	got, err := s.readRow(ctx, tx, id, want)
 	if err == nil && got != want {
 		err = fmt.Errorf("account %q was written as %s but reads as %s: Read, Insert and Update must cover every field", id, want, got)
 	}

@@ -69,6 +69,13 @@ func (a *Accounts[S]) AdoptRows(ctx context.Context, progress func(Adoption)) (A
 	return state.Adoption, err
 }
 
+// Undelivered returns the first accounts whose openings another region has yet to receive.
+// isPolled reports whether a coordinator has recently asked this process for openings.
+func (a *Accounts[S]) Undelivered(ctx context.Context, limit int) (ids []string, isPolled bool, err error) {
+	ids, err = a.store.definitions.Queued(ctx, a.store.barrier.DB(), limit)
+	return ids, a.store.definitions.IsPolled(), err
+}
+
 // beginAdoption returns the state of an interrupted adoption, or a new one.
 func (s *store) beginAdoption(ctx context.Context) (adoptionState, error) {
 	if s.initial != "" {
@@ -113,25 +120,29 @@ func (s *store) adoptPage(ctx context.Context, tx *sql.Tx, state *adoptionState)
 	if err != nil {
 		return err
 	}
+	openings := map[string]string{}
 	for _, id := range ids {
 		if err := barrier.CheckID("account", id, maxAccountBytes); err != nil {
 			state.fail(err)
-			delete(rows, id)
 		} else if rows[id] == "" {
 			state.fail(fmt.Errorf("account %q is in Table.ListQuery, but its row was not found", id))
+		} else if opening, err := s.table.opening(id, rows[id]); err != nil {
+			state.fail(err)
+		} else {
+			openings[id] = opening
 		}
 	}
-	failures, err := s.openRows(ctx, tx, rows, rows)
+	failures, err := s.openRows(ctx, tx, openings, rows)
 	if err != nil {
 		return err
 	}
 	var opened []lifecycle.Definition
-	for _, id := range slices.Sorted(maps.Keys(rows)) {
+	for _, id := range slices.Sorted(maps.Keys(openings)) {
 		if failures[id] != nil {
 			state.fail(failures[id])
 			continue
 		}
-		opened = append(opened, lifecycle.Definition{Account: id, Revision: 1, Body: rows[id]})
+		opened = append(opened, lifecycle.Definition{Account: id, Revision: 1, Body: openings[id]})
 	}
 	state.Adopted += len(opened)
 	if err := s.definitions.PutAll(ctx, tx, opened, true); err != nil {

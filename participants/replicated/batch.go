@@ -135,6 +135,13 @@ func (s *store) RunBatch(ctx context.Context, tx *sql.Tx, calls []wholebatch.Cal
 	return results, err
 }
 
+// notOpen gives the refusal of a try its cause.
+type notOpen struct{ error }
+
+func (e notOpen) Unwrap() error { return e.error }
+
+func (notOpen) RefusalCause() string { return barrier.CauseAccountNotOpen }
+
 // databaseError is a failed statement. It ends the batch, because the transaction may have been rolled back.
 type databaseError struct{ error }
 
@@ -173,7 +180,7 @@ func (b *batch) run(ctx context.Context, call *barrier.Call, e entry) error {
 		return nil
 	}
 	if err := b.failures[e.Account]; errors.Is(err, errNotOpen) && call.Op == barrier.OpTry {
-		return fmt.Errorf("%w: %w", barrier.ErrRefused, err)
+		return fmt.Errorf("%w: %w", barrier.ErrRefused, notOpen{err})
 	} else if err != nil {
 		return err
 	}
@@ -237,8 +244,11 @@ func (b *batch) loadFrom(ctx context.Context, ids []string, records map[string]s
 		}
 		b.accounts[id] = a
 		a.stored = a.record
-		a.row = rows[id]
-		a.storedRow = rows[id]
+		a.shownRow = rows[id]
+		if a.storedRow, err = b.store.table.complete(b.values, id, a.shownRow, a.Current); err != nil {
+			return err
+		}
+		a.row = a.storedRow
 		if a.row != a.Current { // It may differ only because the state's type has changed.
 			b.failures[id] = b.store.table.normalize(&a.Current)
 		}
@@ -283,7 +293,7 @@ func (b *batch) checkNew(ctx context.Context, ids []string) error {
 // write stores the changed accounts and entries.
 func (b *batch) write(ctx context.Context) error {
 	var created, updated [][]any
-	var rows []Row[string]
+	var rows []rowChange
 	digests, checkpoints := digestChanges{}, map[string]checkpoint{}
 	for _, id := range slices.Sorted(maps.Keys(b.accounts)) {
 		a := b.accounts[id]
@@ -314,7 +324,7 @@ func (b *batch) write(ctx context.Context) error {
 			updated = append(updated, columns)
 		}
 		if a.row != a.storedRow {
-			rows = append(rows, Row[string]{ID: id, State: a.row, New: a.storedRow == ""})
+			rows = append(rows, a.rowChange())
 		}
 	}
 	if err := b.insertRecords(ctx, created); err != nil {

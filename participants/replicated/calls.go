@@ -60,6 +60,9 @@ func (a *account) try(ctx context.Context, call *barrier.Call, e entry) error {
 	if err := a.checkBranch(call, e); err != nil {
 		return err
 	}
+	if err := a.admit(ctx, call, e); err != nil {
+		return err
+	}
 	return a.move(e, pending)
 }
 

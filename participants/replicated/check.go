@@ -202,6 +202,9 @@ func (s *store) compare(ctx context.Context, tx *sql.Tx, ids []string, records m
 		if r.err != nil {
 			return fmt.Errorf("the record of account %q: %w", id, r.err)
 		}
+		if rows[id], err = s.table.complete(nil, id, rows[id], r.Current); err != nil {
+			return err
+		}
 		for _, state := range []*string{&r.Opening, &r.Settled, &r.Current} {
 			if *state == rows[id] || *state == s.initial { // These two were encoded by this program.
 				continue

@@ -19,7 +19,10 @@ type table interface {
 	// readAll leaves out missing rows.
 	readAll(ctx context.Context, tx *sql.Tx, cache values, ids []string) (map[string]string, error)
 	announceRead(ctx context.Context, tx *sql.Tx, ids []string) error
-	writeAll(ctx context.Context, tx *sql.Tx, cache values, rows []Row[string]) error
+	writeAll(ctx context.Context, tx *sql.Tx, cache values, rows []rowChange) error
+	// complete and opening are those of projection.Table.
+	complete(cache values, id, row, recorded string) (string, error)
+	opening(id, row string) (string, error)
 	// normalize re-encodes states, so that those stored before the author added a field remain comparable.
 	normalize(states ...*string) error
 	erase(states ...*string) error
@@ -107,14 +110,17 @@ func (t Table[S]) readStates(ctx context.Context, tx *sql.Tx, ids []string) (map
 	return states, nil
 }
 
-func (t Table[S]) writeAll(ctx context.Context, tx *sql.Tx, cache values, texts []Row[string]) error {
+func (t Table[S]) writeAll(ctx context.Context, tx *sql.Tx, cache values, texts []rowChange) error {
+	if t.Projection != nil && len(texts) > 0 {
+		return t.writeProjected(ctx, tx, cache, texts)
+	}
 	rows := make([]Row[S], len(texts))
 	for i, text := range texts {
 		state, err := take[S](cache, text.State)
 		if err != nil {
 			return fmt.Errorf("decode account %q: %w", text.ID, err)
 		}
-		rows[i] = Row[S]{ID: text.ID, State: *state, New: text.New}
+		rows[i] = Row[S]{ID: text.ID, State: *state, New: text.Before == nil}
 	}
 	if t.WriteAll != nil && len(rows) > 0 {
 		if err := t.WriteAll(ctx, tx, rows); err != nil {

@@ -100,7 +100,7 @@ func (s *store) caughtUp(ctx context.Context, tx *sql.Tx, local record, m movedA
 	if local != m.Record || slices.ContainsFunc(m.Entries, func(e entry) bool { return e.State != posted || unseen[e.key()] }) {
 		return false, nil
 	}
-	row, err := s.readRow(ctx, tx, m.ID)
+	row, err := s.readRow(ctx, tx, m.ID, local.Current)
 	return row == local.Current, err
 }
 

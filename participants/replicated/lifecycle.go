@@ -136,7 +136,10 @@ func (s *store) openRows(ctx context.Context, tx *sql.Tx, openings, rows map[str
 	}
 	var fresh []string
 	for _, id := range ids {
-		switch row := rows[id]; {
+		row, err := s.table.complete(nil, id, rows[id], openings[id])
+		switch {
+		case err != nil:
+			return nil, err
 		case b.failures[id] == nil:
 			b.failures[id] = b.accounts[id].checkOpening(openings[id])
 		case !errors.Is(b.failures[id], errNotOpen):
@@ -144,7 +147,7 @@ func (s *store) openRows(ctx context.Context, tx *sql.Tx, openings, rows map[str
 			b.failures[id] = fmt.Errorf("%w: account %q already has a row with %s", barrier.ErrRefused, id, row)
 		default:
 			delete(b.failures, id)
-			b.accounts[id] = &account{batch: b, id: id, record: newRecord(openings[id]), row: row, storedRow: row, isNew: true}
+			b.accounts[id] = &account{batch: b, id: id, record: newRecord(openings[id]), row: row, storedRow: row, shownRow: rows[id], isNew: true}
 			fresh = append(fresh, id)
 		}
 	}
@@ -172,9 +175,17 @@ func (a *account) checkOpening(opening string) error {
 
 // create writes new accounts, and reads back the rows that it has inserted.
 func (b *batch) create(ctx context.Context, ids []string) error {
+	isRecovering := false // A row whose parent is missing must not keep a recovery from its records.
+	if b.store.projection != nil && len(ids) > 0 {
+		var err error
+		if isRecovering, err = b.store.barrier.Recovering(ctx, b.tx); err != nil {
+			return err
+		}
+	}
 	var inserted []string
 	for _, id := range ids {
-		if b.accounts[id].storedRow == "" {
+		if b.accounts[id].storedRow == "" && !isRecovering {
+			b.accounts[id].needsExactRow = true
 			inserted = append(inserted, id)
 		}
 		if err := b.change(id, func(*account) error { return nil }); err != nil {
@@ -189,7 +200,11 @@ func (b *batch) create(ctx context.Context, ids []string) error {
 		return err
 	}
 	for _, id := range inserted {
-		if want := b.accounts[id].row; rows[id] != want {
+		want := b.accounts[id].row
+		if rows[id], err = b.store.table.complete(nil, id, rows[id], want); err != nil {
+			return err
+		}
+		if rows[id] != want {
 			return fmt.Errorf("account %q was written as %s but reads as %s: Read, Insert and Update must cover every field", id, want, rows[id])
 		}
 	}

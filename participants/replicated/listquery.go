@@ -4,6 +4,9 @@ import (
 	"context"
 	"database/sql"
 	"fmt"
+	"maps"
+	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
@@ -29,6 +32,9 @@ func (s *store) listed(clause string) string {
 
 // nextRows returns the next page of the author's ids, and advances the cursor.
 func (s *store) nextRows(ctx context.Context, q querier, at *rowCursor) ([]string, error) {
+	if s.projection != nil && !at.Done {
+		return s.nextProjected(ctx, q, at)
+	}
 	clause := "WHERE id > ?"
 	var args []any
 	switch {
@@ -68,16 +74,39 @@ func (s *store) nextRows(ctx context.Context, q querier, at *rowCursor) ([]strin
 	return ids, nil
 }
 
-// haveRows returns which accounts of a page are in the author's table. It takes one statement, and decodes no row.
-func (s *store) haveRows(ctx context.Context, q querier, ids []string) (map[string]bool, error) {
+func (s *store) nextProjected(ctx context.Context, q querier, at *rowCursor) ([]string, error) {
+	var after *string
+	switch {
+	case at.Number != nil: // An older release has stored the cursor.
+		after = new(strconv.FormatInt(*at.Number, 10))
+	case at.Text != nil:
+		after = new(string(at.Text))
+	}
+	ids, err := s.projection.List(ctx, q, after, accountsPerPage)
+	if err != nil {
+		return nil, err
+	}
+	if len(ids) > 0 {
+		*at = rowCursor{Text: []byte(ids[len(ids)-1])}
+	}
+	at.Done = len(ids) < accountsPerPage
+	return ids, nil
+}
+
+// haveRows returns which accounts of a page are in the author's table. Without a projection it takes one statement, and decodes no row.
+func (s *store) haveRows(ctx context.Context, tx *sql.Tx, ids []string) (map[string]bool, error) {
 	if len(ids) == 0 {
 		return nil, nil
+	}
+	if s.projection != nil {
+		rows, err := s.table.readAll(ctx, tx, nil, ids)
+		return setOf(slices.Collect(maps.Keys(rows))), err
 	}
 	args := make([]any, len(ids))
 	for i, id := range ids {
 		args[i] = id
 	}
-	found, err := selectIDs(ctx, q, s.listed("WHERE id IN (?"+strings.Repeat(", ?", len(ids)-1)+")"), args...)
+	found, err := selectIDs(ctx, tx, s.listed("WHERE id IN (?"+strings.Repeat(", ?", len(ids)-1)+")"), args...)
 	if err != nil {
 		return nil, fmt.Errorf("look up %d ids in Table.ListQuery: %w", len(ids), err)
 	}

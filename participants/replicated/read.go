@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"strings"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
@@ -66,7 +67,12 @@ func (s *store) ReadHomes(ctx context.Context, ids []string) (map[string]json.Ra
 			states[id] = json.RawMessage(cmp.Or(text.State, s.initial, "null"))
 		}
 	}
-	return states, nil
+	if s.projection == nil {
+		return states, nil
+	}
+	answers, err := s.projection.Answer(ctx, ids)
+	maps.Copy(states, answers)
+	return states, err
 }
 
 // readAll is Accounts.ReadAll with encoded states. The state of an account without a record is empty.

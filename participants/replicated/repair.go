@@ -75,6 +75,8 @@ func (s *store) rewrite(ctx context.Context, tx *sql.Tx, id string, change func(
 			return err
 		}
 		a.row, after = a.Current, a.Current
+		a.noteOverwrite(before)
+		a.needsExactRow = true
 		stored, err := s.readCheckpoints(ctx, tx, []string{id})
 		if err != nil || stored[id] == a.checkpoint() {
 			return err
@@ -171,6 +173,13 @@ func (s *store) ensureRecord(ctx context.Context, tx *sql.Tx, id string, source 
 	if !unusable(cause) {
 		return cause
 	}
+	var hasRow bool
+	if errors.Is(cause, errNotOpen) {
+		var err error
+		if hasRow, err = s.claimRow(ctx, tx, id, source); err != nil {
+			return err
+		}
+	}
 	a := s.detached(tx, id, record{})
 	if err := a.rebuild(ctx, source.Opening); err != nil {
 		return err
@@ -184,7 +193,14 @@ func (s *store) ensureRecord(ctx context.Context, tx *sql.Tx, id string, source 
 		return errors.Join(s.updateRecord(ctx, tx, id, a.record), s.addToDigest(ctx, tx, id, a.record))
 	}
 	_, err := s.insertRecord(ctx, tx, id, a.record) // A concurrent Open may win; the caller locks and reads the record again.
-	return err
+	if err != nil || !hasRow {
+		return err
+	}
+	return s.update(ctx, tx, id, func(a *account) error { // The row may show postings that are about to be copied.
+		defer a.noteOverwrite(a.row)
+		a.row = a.Current
+		return nil
+	})
 }
 
 // restoreFolded adds the folded postings to a rebuilt account. Their payloads are gone, so it takes the state of a source that
@@ -208,6 +224,7 @@ func (a *account) restoreFolded(ctx context.Context, source record) error {
 
 // rebuild recomputes the account from an opening state and the local entries that are not folded.
 func (a *account) rebuild(ctx context.Context, opening string) error {
+	defer a.noteOverwrite(a.row)
 	fresh := newRecord(opening)
 	fresh.Revision = a.Revision
 	a.record, a.row = fresh, opening
@@ -230,6 +247,7 @@ func (a *account) countRisk(e entry) {
 
 // reset replaces the settled state and applies the local holds to it.
 func (a *account) reset(ctx context.Context, opening, settled string) error {
+	defer a.noteOverwrite(a.row)
 	a.Opening, a.Settled, a.Current, a.row = opening, settled, settled, settled
 	a.Pending = 0
 	if err := a.eraseStates(); err != nil {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/branch"
+	"github.com/lockstep-tx/lockstep/participants/internal/projection"
 	"github.com/lockstep-tx/lockstep/participants/internal/wholebatch"
 	"github.com/lockstep-tx/lockstep/participants/sqldb"
 )
@@ -75,6 +76,8 @@ type Table[S any] struct {
 	// Columns is optional, for a table with columns that are derived from the state. It returns an account's columns as they are
 	// stored, and as they should be for a state. A drift finding then names the column. It runs only for a row that differs.
 	Columns func(ctx context.Context, tx *sql.Tx, id string, state S) (stored, expected map[string]any, err error)
+	// Projection is for lockstep-participants sidecar; leave it nil. It replaces ListQuery and the functions that write.
+	Projection projection.Table[S]
 }
 
 // Posting is a branch that this region has confirmed or applied.
@@ -124,7 +127,8 @@ type Accounts[S any] struct {
 // New creates the package's tables if they are missing and makes p a replicated participant.
 // Call it once per participant, before serving. Do not call p.Move.
 func New[S any](ctx context.Context, p *branch.Participant, t Table[S]) (*Accounts[S], error) {
-	if t.ReadAll == nil && t.Read == nil || t.WriteAll == nil && (t.Insert == nil || t.Update == nil) || t.ListQuery == "" {
+	writesAndLists := (t.WriteAll != nil || t.Insert != nil && t.Update != nil) && t.ListQuery != ""
+	if t.ReadAll == nil && t.Read == nil || !writesAndLists && t.Projection == nil {
 		return nil, errors.New("replicated: Table requires Read or ReadAll, Insert and Update or WriteAll, and ListQuery")
 	}
 	if p.Moves() {
@@ -134,7 +138,8 @@ func New[S any](ctx context.Context, p *branch.Participant, t Table[S]) (*Accoun
 		return nil, fmt.Errorf("replicated: %w", err)
 	}
 	s := &store{name: t.Name, barrier: p.Barrier(), dialect: sqldb.Dialect{Dialect: p.Barrier().Dialect()}, table: t, listQuery: t.ListQuery, requireComplete: t.RequireComplete}
-	s.reuseValues = t.WriteAll != nil || !hasReferences(reflect.TypeFor[S]())
+	s.projection = t.Projection
+	s.reuseValues = t.WriteAll != nil || t.Projection != nil || !hasReferences(reflect.TypeFor[S]())
 	s.fields = fieldsOf(reflect.TypeFor[S]())
 	s.strictPayloads = t.StrictPayloads || t.StrictTries
 	s.strictTries = t.StrictTries

@@ -127,10 +127,16 @@ func (s *store) PostedBranches(ctx context.Context, db *sql.DB, fromMillis, befo
 // ProbeAccounts serves package branch. It reads the package's tables and the author's.
 func (s *store) ProbeAccounts(ctx context.Context) error {
 	db := barrier.Reading(s.barrier.DB())
-	for _, query := range []string{"SELECT id FROM lockstep_account WHERE 1 = 0 UNION ALL SELECT account FROM lockstep_entry WHERE 1 = 0", s.listed("WHERE 1 = 0")} {
-		if _, err := selectIDs(ctx, db, query); err != nil {
-			return fmt.Errorf("the participant cannot read its accounts: %w", err)
-		}
+	_, err := selectIDs(ctx, db, "SELECT id FROM lockstep_account WHERE 1 = 0 UNION ALL SELECT account FROM lockstep_entry WHERE 1 = 0")
+	switch {
+	case err != nil:
+	case s.projection != nil:
+		_, err = s.projection.List(ctx, db, nil, 0)
+	default:
+		_, err = selectIDs(ctx, db, s.listed("WHERE 1 = 0"))
+	}
+	if err != nil {
+		return fmt.Errorf("the participant cannot read its accounts: %w", err)
 	}
 	return nil
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/lockstep-tx/lockstep/participants/branch"
 	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
 	"github.com/lockstep-tx/lockstep/participants/internal/lifecycle"
+	"github.com/lockstep-tx/lockstep/participants/internal/projection"
 	"github.com/lockstep-tx/lockstep/participants/internal/sqlformat"
 	"github.com/lockstep-tx/lockstep/participants/internal/wholebatch"
 	"github.com/lockstep-tx/lockstep/participants/sqldb"
@@ -37,6 +38,8 @@ type store struct {
 	table     table
 	listQuery string
 	balances  string
+	// projection is Table.Projection, or nil.
+	projection projection.Rows
 	// readEncoded is Table.ReadEncoded, or nil.
 	readEncoded func(ctx context.Context, db *sql.DB, first, last string) (map[string]string, error)
 	handlers    []namedHandler

@@ -154,6 +154,20 @@ func (s *Store) Flush(ctx context.Context, db *sql.DB, d Definition) error {
 	}
 }
 
+// Queued returns the first accounts in the outbox.
+func (s *Store) Queued(ctx context.Context, db *sql.DB, limit int) (accounts []string, _ error) {
+	records, err := s.undelivered(ctx, db, queued, protocol.EveryRegion, "", limit)
+	for _, r := range records {
+		accounts = append(accounts, r.Account)
+	}
+	return accounts, err
+}
+
+// IsPolled reports whether a coordinator has recently asked this process for the outbox.
+func (s *Store) IsPolled() bool {
+	return time.Since(time.UnixMilli(s.polledMillis.Load())) <= drainWait
+}
+
 // Drain is Flush for the whole outbox. It reports the counts at least once, and waits for as long as the outbox shrinks.
 func (s *Store) Drain(ctx context.Context, db *sql.DB, report func(undelivered, refused int)) error {
 	s.written.notify()
@@ -181,7 +195,7 @@ func (s *Store) Drain(ctx context.Context, db *sql.DB, report func(undelivered, 
 			least = left
 			shrank = time.Now()
 		}
-		if left == 0 || time.Since(shrank) > drainWait || time.Since(time.UnixMilli(s.polledMillis.Load())) > drainWait {
+		if left == 0 || time.Since(shrank) > drainWait || !s.IsPolled() {
 			if err := s.firstRefusal(ctx, db); err != nil || left == 0 || strict == 0 {
 				return err
 			}

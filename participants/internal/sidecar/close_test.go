@@ -44,7 +44,7 @@ func TestOnlyAnOlderReleasesTextDecidesAClosing(t *testing.T) {
 
 func TestTheRefusalsOfAClosingNameTheirCauses(t *testing.T) {
 	s := newSite(t, testdb.SQLite)
-	for payload, want := range map[string]string{annsPayload: "account_not_empty", `{"member":"account_closed"}`: barrier.CauseRefused} {
+	for payload, want := range map[string]string{annsPayload: "account_not_empty", `{"member":"account_closed"}`: barrier.CauseAccountNotOpen} {
 		call := &barrier.Call{TransType: "tcc", Gid: "g", BranchID: "1", Op: barrier.OpTry, Global: true}
 		if err := s.participant.Call(t.Context(), "/"+closeBranch+"/try", call, []byte(payload)); barrier.CauseOf(err) != want {
 			t.Errorf("%s: %v has the cause %q, want %s", payload, err, barrier.CauseOf(err), want)
