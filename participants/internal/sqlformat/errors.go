@@ -24,7 +24,10 @@ const (
 	mysqlNoSuchTable         = 1146
 	mysqlLockWaitTimeout     = 1205
 	mysqlReadOnlyServer      = 1290
+	mysqlNoDefault           = 1364
+	mysqlIncorrectValue      = 1366
 	mysqlReadOnlyTransaction = 1792
+	mysqlCheckViolated       = 3819
 )
 
 // IsMissingTable reports whether a statement failed because its table or schema does not exist.
@@ -39,6 +42,20 @@ func IsDenied(err error) bool {
 	return isPostgres(err, pgInsufficientPrivilege, pgReadOnlyTransaction) ||
 		isMySQL(err, mysqlDatabaseDenied, mysqlTableDenied, mysqlReadOnlyServer, mysqlReadOnlyTransaction) ||
 		errors.As(err, &lite) && lite.Code()&0xff == sqlite3.SQLITE_READONLY
+}
+
+// IsRejectedValue reports whether a statement failed because of a value that a column's type or a constraint does not admit.
+func IsRejectedValue(err error) bool {
+	var state string
+	if pg, ok := errors.AsType[postgresError](err); ok {
+		state = pg.SQLState()
+	} else if my, ok := errors.AsType[*mysql.MySQLError](err); ok {
+		state = string(my.SQLState[:])
+	} else if lite, ok := errors.AsType[*sqlite.Error](err); ok {
+		return lite.Code()&0xff == sqlite3.SQLITE_CONSTRAINT
+	}
+	const dataException, constraintViolation = "22", "23"
+	return strings.HasPrefix(state, dataException) || strings.HasPrefix(state, constraintViolation) || isMySQL(err, mysqlNoDefault, mysqlIncorrectValue, mysqlCheckViolated)
 }
 
 // IsLockTimeout reports whether a statement gave up waiting for a lock.
