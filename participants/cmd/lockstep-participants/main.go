@@ -34,6 +34,7 @@ type cli struct {
 	Statement        statementCmd `cmd:"" group:"Take payments:" help:"Download a payment channel's statement for one day. Exits with 3 if the day had no transactions, and with 4 if the statement is not ready."`
 
 	Sidecar sidecarCmd `cmd:"" group:"Run your own service:" help:"Run your own table active-active, for an application in any language."`
+	Table   tableCmd   `cmd:"" group:"Run your own service:" help:"Prepare an existing table for the sidecar."`
 	Check   checkCmd   `cmd:"" group:"Run your own service:" help:"Check a participant in any language: repeated, late and stale calls, races, and conservation of money."`
 
 	Migrate migrateCmd `cmd:"" group:"Install and upgrade:" help:"Create or upgrade the tables, so that the service can run with only data privileges."`

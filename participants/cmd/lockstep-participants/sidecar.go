@@ -17,7 +17,7 @@ type sidecarCmd struct {
 	DB           string `name:"db" help:"This region's database: postgres://USER:PASSWORD@HOST:PORT/NAME, mysql://…, or sqlite:FILE." required:"" env:"LOCKSTEP_PARTICIPANTS_DB"`
 	Listen       string `help:"Address to listen on. An address off loopback requires --tls-cert." default:"127.0.0.1:0"`
 	App          string `help:"Where your application serves plans: unix:PATH, or an http:// URL on loopback. Overrides the key app in --config." placeholder:"ADDRESS"`
-	Coordinator  string `help:"gRPC address of a coordinator in this region. It is needed to close accounts, and to read those of other regions."`
+	Coordinator  string `help:"gRPC address of a coordinator in this region. It is needed to allocate ids, to edit and close accounts, and to read those of other regions."`
 	Participant  string `help:"The name under which the sidecar is registered. Defaults to the table's name."`
 	CreateTables bool   `help:"Create the file's tables if they are missing."`
 

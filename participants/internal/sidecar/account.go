@@ -1,9 +1,11 @@
 package sidecar
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
@@ -13,7 +15,7 @@ import (
 
 // This file carries plans out on an account. All of its changes commute, and only check depends on the file.
 
-// state is an account's row. It omits zeros and empty texts, so adding a column changes no stored state.
+// state is an account, with its columns by their keys. It omits zeros and empty texts, so adding a column changes no stored state.
 type state struct {
 	Columns map[string]int64            `json:"columns,omitempty"`
 	Texts   map[string]replicated.Value `json:"texts,omitempty"`
@@ -32,8 +34,20 @@ func (s *state) add(deltas map[string]int64, sign int64) {
 	}
 }
 
+// lockKey stands for Lock where the lock column is treated as a counter.
+const lockKey = keyMark + "lock"
+
+func (s *state) integer(key string) int64 {
+	if key == lockKey {
+		return s.Lock
+	}
+	return s.Columns[key]
+}
+
 func (s *state) setInteger(name string, n int64) {
-	if n == 0 {
+	if name == lockKey {
+		s.Lock = n
+	} else if n == 0 {
 		delete(s.Columns, name)
 	} else {
 		put(&s.Columns, name, n)
@@ -70,100 +84,135 @@ func (s *state) confirm(p plan) {
 	}
 }
 
-// rules are what a try must keep.
-type rules struct {
-	*Config
-	// capacity is the greatest magnitude that a try lets each integer column reach. It leaves room for concurrent confirms.
-	capacity map[string]int64
-}
+// The causes of refusals that a repeat may overcome.
+const (
+	errOtherValue = barrier.Cause("other_value")
+	errLocked     = barrier.Cause("locked")
+)
 
-func (r rules) branch() replicated.Branch[state, payload] {
+func (t *table) branch(name string) replicated.Branch[state, payload] {
 	return replicated.Branch[state, payload]{
 		Effect: func(p payload) branch.Held {
 			return branch.Held{Account: p.Plan.Account, Amount: p.Plan.Amount, Currency: p.Plan.Currency, Debit: p.Plan.Debit}
 		},
-		Check:   func(s state, p payload) error { return r.check(s, p.Plan) },
-		Try:     func(s *state, p payload) { s.try(p.Plan) },
-		Cancel:  func(s *state, p payload) { s.cancel(p.Plan) },
-		Confirm: func(s *state, p payload) { s.confirm(p.Plan) },
-	}
-}
-
-// closing requires global durability, because the erasure cannot be undone.
-func (r rules) closing() replicated.Branch[state, payload] {
-	b := r.branch()
-	b.Closes, b.RequireGlobal = true, true
-	b.Check = func(s state, _ payload) error {
-		for _, name := range r.order {
-			if r.Columns[name].Min != nil && s.Columns[name] != 0 {
-				return fmt.Errorf("%w: %s is %d", barrier.Cause("account_not_empty"), name, s.Columns[name])
+		Check: func(s state, p payload) error {
+			if name == closeBranch {
+				return t.layout.Load().checkClosing(s)
 			}
-		}
-		return nil
+			return t.layout.Load().checkTry(s, p.Plan)
+		},
+		Try:           func(s *state, p payload) { s.try(p.Plan) },
+		Cancel:        func(s *state, p payload) { s.cancel(p.Plan) },
+		Confirm:       func(s *state, p payload) { s.confirm(p.Plan) },
+		Closes:        name == closeBranch,
+		RequireGlobal: slices.Contains(builtinBranches, name),
 	}
-	return b
 }
 
-func (r rules) erase(s *state) {
-	maps.DeleteFunc(s.Texts, func(name string, _ replicated.Value) bool { return r.Columns[name].Personal })
-}
-
-// check decides a try. A column that is beyond its bound, as a failover can leave it, may still move back.
-func (r rules) check(s state, p plan) error {
-	if p.Refuse != "" {
-		return errors.New(p.Refuse)
-	}
-	if err := r.checkKnown(p); err != nil {
-		return err
-	}
-	for _, name := range r.order {
-		col, try := r.Columns[name], p.Try[name]
-		tried := s.Columns[name] + try
-		confirmed := tried + p.Confirm[name]
-		switch {
-		case try < 0 && col.Min != nil && tried < int64(*col.Min):
-			return fmt.Errorf("%w: %s would be %d, and its min is %d", barrier.Cause("below_min"), name, tried, *col.Min)
-		case try > 0 && col.Max != nil && tried > int64(*col.Max):
-			return fmt.Errorf("%w: %s would be %d, and its max is %d", barrier.Cause("above_max"), name, tried, *col.Max)
-		case (try != 0 || p.Confirm[name] != 0) && max(tried, -tried, confirmed, -confirmed) > max(r.capacity[name], s.Columns[name], -s.Columns[name]):
-			return fmt.Errorf("column_full: %s would be too large for its type", name)
+func (c *Config) checkClosing(s state) error {
+	for _, col := range c.columns {
+		switch n := s.Columns[col.key]; {
+		case col.Min != nil && n != 0:
+			return fmt.Errorf("%w: %s is %s", barrier.Cause("account_not_empty"), col.name, col.format(n))
+		case (col.Min != nil || col.Personal) && col.isStored() && !col.isAdopted(s):
+			return col.notAdopted()
 		}
-	}
-	return checkTexts(s, p)
-}
-
-// checkKnown refuses a plan from a region whose file has further columns, instead of holding what could not be stored.
-func (r rules) checkKnown(p plan) error {
-	return errors.Join(r.checkDeltas("try", p.Try), r.checkDeltas("confirm", p.Confirm), r.checkTexts(p), r.checkAppend(p.Append))
-}
-
-// checkTexts admits one replacement at a time. Its confirm therefore replaces the text that its try has found.
-func checkTexts(s state, p plan) error {
-	for _, name := range slices.Sorted(maps.Keys(p.Require)) {
-		if text, settled := s.Texts[name].Text(); !settled || text != p.Require[name] {
-			return fmt.Errorf("other_value: %s is not %q", name, p.Require[name])
-		}
-	}
-	for _, name := range slices.Sorted(maps.Keys(p.Replace)) {
-		if from := p.Replace[name].From; !s.Texts[name].Is(from) {
-			return fmt.Errorf("other_value: %s is not %q", name, from)
-		}
-	}
-	if s.Lock > 0 && len(p.Replace)+len(p.Require) > 0 {
-		return errors.New("locked: another transaction is replacing a value of this account")
 	}
 	return nil
 }
 
-// violations describes what only a failover under the policy allow or limit can leave.
-func (r rules) violations(s state) (all []string) {
-	for _, name := range r.order {
-		col, n := r.Columns[name], s.Columns[name]
-		switch _, settled := s.Texts[name].Text(); {
-		case col.Min != nil && n < int64(*col.Min), col.Max != nil && n > int64(*col.Max):
-			all = append(all, fmt.Sprintf("%s is %d, which is beyond its bound", name, n))
-		case !settled:
-			all = append(all, fmt.Sprintf("%s was replaced twice: %s", name, s.Texts[name]))
+func (c *Config) erase(s *state) {
+	for _, col := range c.columns {
+		if col.Personal {
+			s.copyColumn(col, state{})
+		}
+	}
+}
+
+// checkTry also refuses a plan from a region whose file has further columns, instead of holding what could not be stored.
+func (l *layout) checkTry(s state, p plan) error {
+	if p.Refuse != "" {
+		return errors.New(p.Refuse)
+	}
+	if err := cmp.Or(l.checkKnownColumns(p), l.checkAppend(p.Append), l.checkAdopted(s, p)); err != nil {
+		return err
+	}
+	if !p.isAdoption() { // An adopted value is already in its row.
+		if err := l.checkCounters(s, p); err != nil {
+			return err
+		}
+	}
+	return l.checkTexts(s, p)
+}
+
+func (l *layout) checkCounters(s state, p plan) error {
+	for _, limit := range l.limits {
+		if err := limit.check(s, p); err != nil {
+			return err
+		}
+	}
+	for _, col := range l.columns {
+		before := s.Columns[col.key]
+		tried := plus(before, p.Try[col.key])
+		confirmed := plus(tried, p.Confirm[col.key])
+		switch f := l.fieldOf[col.key]; {
+		case !p.addsTo(col):
+		case f != nil && f.fixedBy != "":
+			return fmt.Errorf("%w: %s cannot change, because the constraint %q could reject the confirm", errRejected, col.name, f.fixedBy)
+		case max(tried, -tried, confirmed, -confirmed) > max(l.capacity(col), before, -before):
+			return fmt.Errorf("%w: %s would be too large for its type", barrier.Cause("column_full"), col.name)
+		}
+	}
+	return nil
+}
+
+func (l *layout) capacity(col *column) int64 {
+	if f := l.fieldOf[col.key]; f != nil {
+		return f.capacity()
+	}
+	return math.MaxInt64 / 2
+}
+
+// checkTexts admits one replacement at a time. Its confirm therefore replaces the value that its try has found.
+func (c *Config) checkTexts(s state, p plan) error {
+	for _, key := range slices.Sorted(maps.Keys(p.Require)) {
+		if text, settled := s.Texts[key].Text(); !settled || text != p.Require[key] {
+			return c.otherValue(key, p.Require[key])
+		}
+	}
+	for _, key := range slices.Sorted(maps.Keys(p.Replace)) {
+		if from := p.Replace[key].From; !s.Texts[key].Is(from) {
+			return c.otherValue(key, from)
+		}
+	}
+	if s.Lock > 0 && len(p.Replace)+len(p.Require) > 0 {
+		return fmt.Errorf("%w: another transaction is replacing a value of this account", errLocked)
+	}
+	return nil
+}
+
+func (c *Config) otherValue(key, wanted string) error {
+	if col := c.byKey[key]; col != nil {
+		return fmt.Errorf("%w: %s is not %.200q", errOtherValue, col.name, col.plain(wanted))
+	}
+	return errOtherValue
+}
+
+// violations describes what a failover under the policy allow or limit, or a change of the bounds, can leave.
+func (l *layout) violations(s state) (all []string) {
+	unadopted := l.unadopted(s)
+	for _, limit := range l.limits {
+		if col := limit.column; limit.room(s.Columns) < 0 && !slices.ContainsFunc(unadopted, func(f *field) bool { return limit.signs[f.key] != 0 }) {
+			all = append(all, fmt.Sprintf("%s is %s, which is beyond its bound", col.name, col.format(s.Columns[col.key])))
+		}
+	}
+	isWithinBounds, shown := len(all) == 0, l.show(s)
+	for _, col := range l.columns {
+		if n := s.Columns[col.key]; isWithinBounds && n != shown.Columns[col.key] {
+			all = append(all, fmt.Sprintf("%s is %s, which its type or a constraint does not admit", col.name, col.format(n)))
+		}
+		if _, settled := s.Texts[col.key].Text(); !settled {
+			all = append(all, fmt.Sprintf("%s was replaced twice: %s", col.name, s.Texts[col.key]))
 		}
 	}
 	return all

@@ -2,15 +2,14 @@ package sidecar
 
 import (
 	"context"
-	"crypto/rand"
 	"database/sql"
 	_ "embed"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
-	"regexp"
 	"slices"
 	"time"
 
@@ -18,14 +17,11 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/lockstep-tx/lockstep/coordinator/api/client"
-	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/branch"
 	"github.com/lockstep-tx/lockstep/participants/internal/jsonapi"
-	"github.com/lockstep-tx/lockstep/participants/internal/slottag"
+	"github.com/lockstep-tx/lockstep/participants/internal/sqlformat"
 	"github.com/lockstep-tx/lockstep/participants/payment"
 	"github.com/lockstep-tx/lockstep/participants/replicated"
-	"github.com/lockstep-tx/lockstep/region/slot"
-	"github.com/lockstep-tx/lockstep/region/storecheck"
 )
 
 // This file serves the routes that the application calls.
@@ -33,12 +29,10 @@ import (
 const (
 	maxBodyBytes   = 256 << 10
 	requestTimeout = 10 * time.Second
-	// maxBalances bounds GET /balances, which is for tests.
-	maxBalances = 10_000
 )
 
 // APIPaths are the routes that an application's certificate may call.
-var APIPaths = []string{"/accounts", "/adoption", "/balances", "/openapi.json"}
+var APIPaths = []string{"/accounts", "/adoption", "/balances", "/ids", "/openapi.json"}
 
 //go:embed openapi.json
 var openAPI []byte
@@ -50,13 +44,19 @@ func (s *Sidecar) Handler() http.Handler {
 	mux.Handle("POST /accounts", s.route(s.open))
 	mux.Handle("GET /accounts/{id}", s.route(s.read))
 	mux.Handle("POST /accounts/{id}/close", s.route(s.close))
+	mux.Handle("PATCH /accounts/{id}", s.route(s.edit))
+	mux.Handle("POST /ids", s.route(s.newID))
 	mux.Handle("POST /adoption", s.route(s.adopt))
 	mux.Handle("GET /balances", s.route(s.balances))
 	mux.Handle("GET /healthz", s.route(func(*http.Request) (any, error) { return "ok", nil }))
 	mux.Handle("GET /readyz", s.route(s.ready))
 	mux.Handle("GET /metrics", s.metrics.handler())
 	mux.Handle("GET /openapi.json", s.route(func(*http.Request) (any, error) { return json.RawMessage(openAPI), nil }))
-	return s.metrics.count(mux)
+	sameOrigin := http.NewCrossOriginProtection()
+	sameOrigin.SetDenyHandler(jsonapi.Route(s.Log, maxBodyBytes, func(*http.Request) (any, error) {
+		return nil, problem(http.StatusForbidden, "a browser sent the request on behalf of another site; nothing was changed")
+	}))
+	return s.metrics.count(sameOrigin.Handler(mux))
 }
 
 // route gives the SDK's errors their statuses.
@@ -102,52 +102,88 @@ func (s *Sidecar) checkNotDeposed(ctx context.Context) error {
 	return err
 }
 
-func (s *Sidecar) open(r *http.Request) (any, error) {
+func readBody(r *http.Request) (object map[string]any, _ error) {
 	body, err := io.ReadAll(r.Body)
+	if err == nil {
+		object, err = decodeExact(body)
+	}
 	if err != nil {
 		return nil, invalid("body: %w", err)
 	}
-	object, err := decodeObject(body)
+	return object, nil
+}
+
+func (s *Sidecar) open(r *http.Request) (any, error) {
+	object, err := readBody(r)
 	if err != nil {
-		return nil, invalid("body: %w", err)
+		return nil, err
 	}
 	var in reader
 	in.object("body", object, "id", "row")
-	id, given := in.text("id", object["id"]), in.fields("row", object["row"])
-	opening, err := s.rules.opening(given)
-	if err := errors.Join(in.err(), err); err != nil {
+	l := s.layout()
+	id, opening := in.text("id", object["id"]), l.opening(&in, object["row"])
+	if err := in.err(); err != nil {
 		return nil, invalid("%w", err)
 	}
-	if err := s.table.idType.check(id); err != nil {
+	if err := l.key.check(id); err != nil {
 		return nil, err
 	}
-	return nil, s.accounts.Open(r.Context(), id, opening)
+	if err := s.requireOwnRow(r.Context(), id); err != nil {
+		return nil, err
+	}
+	err = s.accounts.Open(r.Context(), id, opening)
+	if errors.Is(err, errRejected) || sqlformat.IsRejectedValue(err) {
+		return nil, problem(http.StatusConflict, "the database does not take the row, so the account was not opened: %v", err)
+	}
+	return nil, err
 }
 
-func (r rules) opening(given fields) (s state, err error) {
-	for name, n := range given.Numbers {
-		err = errors.Join(err, r.checkIntegerColumn("row", name), checkInteger("row."+name, n))
-		if capacity := r.capacity[name]; capacity > 0 && max(n, -n) > capacity {
-			err = errors.Join(err, fmt.Errorf("row.%s: %d is too large for the column's type", name, n))
+// opening reads the row of a new account. A column that is left out is 0, empty or NULL.
+func (l *layout) opening(in *reader, row any) (s state) {
+	given := as[map[string]any](in, "row", row, "an object")
+	for _, name := range slices.Sorted(maps.Keys(given)) {
+		col, key := l.byName[name], "row."+name
+		switch {
+		case col == nil && given[name] == nil:
+			continue
+		case col == nil:
+			in.fail(fmt.Errorf("%.80s: the file lists no such column", key))
+			continue
+		case !col.isCounter():
+			s.setText(col.key, replicated.NewValue(in.value(col, key, given[name])))
+		case given[name] != nil:
+			s.setInteger(col.key, in.units(col, key, given[name]))
 		}
-		s.setInteger(name, n)
+		if n := s.integer(col.key); max(n, -n) > l.capacity(col) && col.isCounter() {
+			in.fail(fmt.Errorf("%s: %s is too large for the column's type", key, col.format(n)))
+		}
+		s.markAdopted(col)
 	}
-	for name, text := range given.Texts {
-		err = errors.Join(err, r.checkTextColumn("row", name), checkText("row."+name, text))
-		s.setText(name, replicated.NewValue(text))
+	if in.err() != nil {
+		return s
 	}
-	for _, violation := range r.violations(s) {
-		err = errors.Join(err, errors.New("row."+violation))
+	for _, f := range l.fields {
+		if f.isCounter() || f.takesDefault(s) {
+			continue
+		}
+		if err := f.fitError(f.text(s)); err != nil {
+			in.fail(fmt.Errorf("row.%w", err))
+		}
 	}
-	return s, err
+	for _, violation := range l.violations(s) {
+		in.fail(errors.New("row." + violation))
+	}
+	return s
 }
 
 // accountView is the answer of a read.
 type accountView struct {
 	ID  string         `json:"id"`
 	Row map[string]any `json:"row"`
-	// Unsettled names the text columns that have several values.
+	// Unsettled names the descriptive columns that have several values.
 	Unsettled []string `json:"unsettled,omitempty"`
+	// Unadopted names the columns with adopt that the row has not adopted yet.
+	Unadopted []string `json:"unadopted,omitempty"`
 	// FailedRegion may have changes that the row lacks.
 	FailedRegion string `json:"failed_region,omitempty"`
 }
@@ -156,32 +192,44 @@ func (s *Sidecar) read(r *http.Request) (any, error) {
 	ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
 	defer cancel()
 	view := accountView{ID: r.PathValue("id"), Row: map[string]any{}}
-	if err := s.table.idType.check(view.ID); err != nil {
+	if err := s.layout().key.check(view.ID); err != nil {
 		return nil, err
 	}
-	row, failedRegion, err := s.readAtHome(ctx, view.ID)
-	switch {
-	case err != nil:
+	row, failedRegion, err := s.readOpen(ctx, view.ID)
+	if err != nil {
 		return nil, err
-	case row == nil && failedRegion != "":
-		return nil, problem(http.StatusServiceUnavailable, "account %q is not known here, but region %s may have opened it and has not recovered", view.ID, failedRegion)
-	case row == nil:
-		return nil, problem(http.StatusNotFound, "account %q is not open", view.ID)
 	}
 	view.FailedRegion = failedRegion
-	for _, name := range s.config.order {
-		text, settled := row.Texts[name].Text()
-		if view.Row[name] = row.Columns[name]; s.config.Columns[name].isText() {
-			view.Row[name] = text
+	for _, col := range s.config.columns {
+		if col.isOwned(row) {
+			view.Row[col.name] = col.answer(row)
+		} else if col.Adopt {
+			view.Unadopted = append(view.Unadopted, col.name)
 		}
-		if !settled {
-			view.Unsettled = append(view.Unsettled, name)
+		if _, settled := row.Texts[col.key].Text(); !settled {
+			view.Unsettled = append(view.Unsettled, col.name)
 		}
 	}
 	if s.config.Lock != "" {
 		view.Row[s.config.Lock] = row.Lock
 	}
 	return view, nil
+}
+
+// readOpen is readAtHome for an account that must be open.
+func (s *Sidecar) readOpen(ctx context.Context, id string) (_ state, failedRegion string, _ error) {
+	row, failedRegion, err := s.readAtHome(ctx, id)
+	switch {
+	case err != nil:
+		return state{}, "", err
+	case row != nil:
+		return *row, failedRegion, nil
+	case failedRegion != "":
+		return state{}, "", problem(http.StatusServiceUnavailable, "account %q is not known here, but region %s may have opened it and has not recovered", id, failedRegion)
+	case s.layout().isIDAccount(id):
+		return state{}, "", errNoIDs
+	}
+	return state{}, "", problem(http.StatusNotFound, "account %q is not open", id)
 }
 
 // readAtHome returns no row if the account is not open.
@@ -220,83 +268,4 @@ func (s *Sidecar) readLocally(ctx context.Context, id string) (*state, error) {
 		return nil, nil
 	}
 	return &local, nil
-}
-
-// refusalPattern finds why an older release has refused a closing. The cause precedes the account's id, which may contain any of these words.
-var refusalPattern = regexp.MustCompile(`account_closed|account_not_empty|account_at_risk|account \\?"`)
-
-// refusalOf returns the cause for which the try of a closing was refused, or "" if it was not.
-func refusalOf(tx client.State) string {
-	switch cause := tx.AbortCause(); cause {
-	case "":
-		return refusalPattern.FindString(tx.GetReason())
-	case client.CauseTimedOut, client.CauseAborted:
-		return ""
-	default:
-		return cause
-	}
-}
-
-// close takes a new gid for each request, because a refusal need not last. Closing twice is impossible: the second try is refused.
-func (s *Sidecar) close(r *http.Request) (any, error) {
-	id := r.PathValue("id")
-	if err := s.table.idType.check(id); err != nil {
-		return nil, err
-	}
-	if s.Coordinator == nil {
-		return nil, problem(http.StatusNotImplemented, "closing an account is a transaction; start the sidecar with --coordinator")
-	}
-	body, err := json.Marshal(map[string]string{s.config.AccountField: id})
-	if err != nil {
-		return nil, err
-	}
-	ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
-	defer cancel()
-	url := "lockstep://" + s.Name + "/" + closeBranch
-	tx, err := s.Coordinator.Execute(ctx, client.Tx{
-		Gid: "{" + slottag.Of(slot.Of(id)) + "}close-" + rand.Text(), Options: client.Options{Durability: client.Global},
-		Branches: []client.Branch{{ID: "1", Account: id, Payload: body, Try: url + "/try", Confirm: url + "/confirm", Cancel: url + "/cancel"}},
-	}, client.Settled)
-	switch refusal := refusalOf(tx); {
-	case err != nil:
-		return nil, problem(http.StatusServiceUnavailable, "the outcome is not known; repeat the request: %v", err)
-	case tx.Committed(), tx.Aborted() && refusal == barrier.CauseAccountClosed:
-		return nil, nil
-	case tx.Aborted() && refusal != "" && refusal != barrier.CauseAccountAtRisk:
-		return nil, problem(http.StatusConflict, "%s", tx.GetReason())
-	}
-	return nil, problem(http.StatusServiceUnavailable, "the account is not closed yet; repeat the request: %s", tx.GetReason())
-}
-
-// adopt continues where an interrupted request has stopped.
-func (s *Sidecar) adopt(r *http.Request) (any, error) {
-	done, err := s.accounts.AdoptRows(r.Context(), func(progress replicated.Adoption) {
-		s.Log.Info("adopting rows", "rows", progress.Rows, "adopted", progress.Adopted, "undelivered", progress.Undelivered)
-	})
-	return map[string]int{"rows": done.Rows, "adopted": done.Adopted, "undelivered": done.Undelivered}, err
-}
-
-// balances lists this region's integer columns for lockstep-participants check and the chaos suite. The first is the balance.
-func (s *Sidecar) balances(r *http.Request) (any, error) {
-	b := s.participant.Barrier()
-	if err := storecheck.UnlessUnconfirmed(b.CheckStore(r.Context())); err != nil {
-		return nil, err
-	}
-	all, rows := map[string]int64{}, 0
-	names := slices.DeleteFunc(slices.Clone(s.config.order), func(name string) bool { return s.config.Columns[name].isText() })
-	err := s.table.scan(r.Context(), barrier.Reading(b.DB()), fmt.Sprint(" LIMIT ", maxBalances+1), nil, func(id string, row state) {
-		rows++
-		all[id] = 0
-		for i, name := range names {
-			if i == 0 {
-				all[id] = row.Columns[name]
-			} else {
-				all[id+":"+name] = row.Columns[name]
-			}
-		}
-	})
-	if rows > maxBalances {
-		return nil, problem(http.StatusConflict, "the table has more than %d rows; query it with SQL instead", maxBalances)
-	}
-	return map[string]any{"balances": all}, err
 }

@@ -10,7 +10,6 @@ import (
 	"regexp"
 	"slices"
 	"sort"
-	"strconv"
 	"strings"
 	"unicode"
 	"unicode/utf8"
@@ -23,67 +22,50 @@ import (
 const (
 	maxFileBytes = 1 << 20
 	maxNameBytes = 63 // PostgreSQL truncates a longer identifier.
-	maxColumns   = 64
-	// closeBranch is the one branch that the sidecar defines itself.
-	closeBranch = "close"
-)
-
-// The types of a column.
-const (
-	integerType = "integer"
-	textType    = "text"
+	maxColumns   = 128
 )
 
 // Config is a checked file.
 type Config struct {
 	Table string `yaml:"table"`
-	ID    string `yaml:"id"`
+	ID    names  `yaml:"id"`
+	// IDs says who keeps generated ids apart; see ids.go.
+	IDs string `yaml:"ids"`
 	// AccountField is the payload's field with the row's id.
 	AccountField string            `yaml:"account_field"`
 	Columns      map[string]column `yaml:"columns"`
-	// Lock is an integer column that counts the row's open replacements.
+	// Lock is an optional integer column that shows the row's open replacements.
 	Lock string `yaml:"lock"`
 	// History has the types of each history table's own columns.
 	History   map[string]map[string]string `yaml:"history"`
 	Branches  map[string]*template         `yaml:"branches"`
 	App       string                       `yaml:"app"`
 	Conserved map[string]quantity          `yaml:"conserved"`
+	// RetiredBranches get no new plans, but their stored ones still end and replicate.
+	RetiredBranches []string `yaml:"retired_branches"`
+	// AllowConstraints names the constraints that no plan can break, although the sidecar cannot prove that.
+	AllowConstraints []string `yaml:"allow_constraints"`
 	// Version is stored with each plan. A transaction never has plans of two versions.
 	Version string `yaml:"version"`
 	// AllowNullFields lets a plan's top-level fields be null. AllowUnregisteredTries lets a client try a branch before it registers it.
 	AllowNullFields        bool `yaml:"allow_null_fields"`
 	AllowUnregisteredTries bool `yaml:"allow_unregistered_tries"`
 
-	// order has the names of Columns as the file lists them.
-	order []string
+	// order has the names of Columns as the file lists them, and columns their completed definitions.
+	order         []string
+	columns       []*column
+	byName, byKey map[string]*column
+	limits        []limit
 }
 
-type column struct {
-	Type string `yaml:"type"`
-	Min  *bound `yaml:"min"`
-	Max  *bound `yaml:"max"`
-	// Replaceable lets plans replace a text. Nullable stores an empty text as NULL. Personal erases it when the account closes.
-	Replaceable bool `yaml:"replaceable"`
-	Nullable    bool `yaml:"nullable"`
-	Personal    bool `yaml:"personal"`
-}
-
-// bound is a decimal integer. The YAML library would read 0.5 as 0, and 010 as 8.
-type bound int64
-
-func (b *bound) UnmarshalYAML(node *yaml.Node) error {
-	n, err := strconv.ParseInt(strings.ReplaceAll(node.Value, "_", ""), 10, 64)
-	if err != nil {
-		return fmt.Errorf("line %d: the min or max %.80q must be a decimal integer", node.Line, node.Value)
+func (c *Config) index() {
+	for _, name := range c.order {
+		col := c.Columns[name].named(name)
+		c.columns = append(c.columns, col)
+		put(&c.byName, name, col)
+		put(&c.byKey, col.key, col)
 	}
-	*b = bound(n)
-	return nil
 }
-
-func (c column) isText() bool { return c.Type == textType }
-
-// historyKey has the columns that every history table has besides its own.
-var historyKey = []string{"gid", "branch_id", "account"}
 
 var branchName = regexp.MustCompile(`^[a-z][a-z0-9-]{0,62}$`)
 
@@ -128,11 +110,12 @@ func parse(text []byte) (*Config, error) {
 	if !slices.Equal(slices.Sorted(slices.Values(c.order)), slices.Sorted(maps.Keys(c.Columns))) { // A YAML alias or merge has no order of its own.
 		c.order = slices.Sorted(maps.Keys(c.Columns))
 	}
+	c.index()
 	if err := errors.Join(checkFilled(&ordered.Columns, "columns"), checkFilled(&ordered.Branches, "branches"), checkFilled(&ordered.Conserved, "conserved"),
 		c.checkTable(), c.checkHistory(), c.checkConserved(), checkVersion(c.Version)); err != nil {
 		return nil, err
 	}
-	return &c, c.compileBranches()
+	return &c, errors.Join(c.compileBounds(), c.compileBranches())
 }
 
 // checkFilled rejects a key without a value in a column or a branch. It would read as no bound, or as no change.
@@ -188,8 +171,17 @@ func claim(key, name string, taken map[string]bool) error {
 
 func (c *Config) checkTable() error {
 	taken := map[string]bool{}
-	errs := []error{checkName("table", c.Table), claim("id", c.ID, taken)}
-	if strings.HasPrefix(strings.ToLower(c.Table), "lockstep_") {
+	errs := []error{checkName("table", c.Table)}
+	if len(c.ID) == 0 || len(c.ID) > maxKeyColumns {
+		errs = append(errs, fmt.Errorf("id: name 1 to %d columns", maxKeyColumns))
+	}
+	for _, name := range c.ID {
+		errs = append(errs, claim("id", name, taken))
+	}
+	if c.IDs != "" && c.IDs != idsBySidecar && c.IDs != idsByApplication {
+		errs = append(errs, fmt.Errorf("ids: %.80q must be sidecar or application", c.IDs))
+	}
+	if strings.Contains("."+strings.ToLower(c.Table), ".lockstep_") {
 		errs = append(errs, errors.New("table: the prefix lockstep_ is reserved"))
 	}
 	if c.AccountField == "" || strings.Contains(c.AccountField, ".") {
@@ -198,33 +190,18 @@ func (c *Config) checkTable() error {
 	if len(c.Columns) == 0 || len(c.Columns) > maxColumns {
 		errs = append(errs, fmt.Errorf("columns: list 1 to %d columns", maxColumns))
 	}
-	needsLock := false
-	for _, name := range c.order {
-		col := c.Columns[name]
-		needsLock = needsLock || col.Replaceable
-		errs = append(errs, claim("columns", name, taken), col.check("columns."+name))
+	for _, col := range c.columns {
+		errs = append(errs, checkName("columns", col.name), col.check())
+		for _, name := range col.SQLNames {
+			if col.isStored() {
+				errs = append(errs, claim("columns", name, taken))
+			}
+		}
 	}
-	switch {
-	case c.Lock != "":
+	if c.Lock != "" {
 		errs = append(errs, claim("lock", c.Lock, taken))
-	case needsLock:
-		errs = append(errs, errors.New("lock: a replaceable column requires an integer column that counts the open replacements; name it here, and not under columns"))
 	}
 	return errors.Join(errs...)
-}
-
-func (c column) check(key string) error {
-	switch {
-	case c.Type != "" && c.Type != integerType && c.Type != textType:
-		return fmt.Errorf("%s.type: %q must be integer or text", key, c.Type)
-	case c.isText() && (c.Min != nil || c.Max != nil):
-		return fmt.Errorf("%s: min and max apply only to an integer column", key)
-	case !c.isText() && (c.Replaceable || c.Nullable || c.Personal):
-		return fmt.Errorf("%s: replaceable, nullable and personal require type: text", key)
-	case c.Min != nil && c.Max != nil && *c.Min > *c.Max:
-		return fmt.Errorf("%s: min is greater than max", key)
-	}
-	return nil
 }
 
 func (c *Config) checkHistory() (err error) {
@@ -237,8 +214,8 @@ func (c *Config) checkHistory() (err error) {
 		}
 		for _, name := range slices.Sorted(maps.Keys(c.History[table])) {
 			err = errors.Join(err, claim("history."+table, name, taken))
-			if kind := c.History[table][name]; kind != integerType && kind != textType {
-				err = errors.Join(err, fmt.Errorf("history.%s.%s: %q must be integer or text", table, name, kind))
+			if kind := c.History[table][name]; kind != integerType && kind != decimalType && kind != textType {
+				err = errors.Join(err, fmt.Errorf("history.%s.%s: %q must be integer, decimal or text", table, name, kind))
 			}
 		}
 	}
@@ -249,7 +226,12 @@ func (c *Config) compileBranches() (err error) {
 	if len(c.Branches) == 0 {
 		return errors.New("branches: list at least one")
 	}
-	for _, name := range slices.Sorted(maps.Keys(c.Branches)) {
+	taken := map[string]bool{}
+	for _, name := range slices.Concat(slices.Sorted(maps.Keys(c.Branches)), c.RetiredBranches) {
+		if taken[name] {
+			err = errors.Join(err, fmt.Errorf("retired_branches: %.80q is named twice", name))
+		}
+		taken[name] = true
 		if !branchName.MatchString(name) || name == closeBranch || name == "lockstep" || name == "accounts" {
 			err = errors.Join(err, fmt.Errorf("branches: %.80q must be lower-case letters, digits and hyphens, and not close, accounts or lockstep", name))
 		}

@@ -26,10 +26,14 @@ func (c *Config) checkConserved() (err error) {
 		}
 		taken := map[string]bool{}
 		for _, column := range q.Columns {
-			err = errors.Join(err, c.checkIntegerColumn(key+".columns", column), claim(key+".columns", column, taken))
+			col, unlisted := c.counter(key+".columns", column)
+			err = errors.Join(err, unlisted, claim(key+".columns", column, taken))
+			if first := c.byName[q.Columns[0]]; col != nil && first != nil && col.scale() != first.scale() {
+				err = errors.Join(err, fmt.Errorf("%s.columns: %s and %s must have the same scale", key, first.name, col.name))
+			}
 		}
 		for _, branch := range slices.Concat(q.IssuedBy, q.DestroyedBy) {
-			if _, isListed := c.Branches[branch]; !isListed {
+			if _, isListed := c.Branches[branch]; !isListed && !slices.Contains(c.RetiredBranches, branch) {
 				err = errors.Join(err, fmt.Errorf("%s: the file lists no branch %.80q", key, branch))
 			}
 		}
@@ -37,16 +41,26 @@ func (c *Config) checkConserved() (err error) {
 	return err
 }
 
+// quantities exempts an adoption, which only records what the rows already have.
 func (c *Config) quantities() (all map[string]replicated.Quantity[state]) {
 	for name, q := range c.Conserved {
-		put(&all, name, replicated.Quantity[state]{Of: q.of, IssuedBy: q.IssuedBy, DestroyedBy: q.DestroyedBy})
+		sum := func(s state) (sum int64) {
+			for _, column := range q.Columns {
+				sum += s.Columns[c.byName[column].key]
+			}
+			return sum
+		}
+		exempt := []string{adoptBranch}
+		put(&all, name, replicated.Quantity[state]{Of: sum, IssuedBy: slices.Concat(q.IssuedBy, exempt), DestroyedBy: slices.Concat(q.DestroyedBy, exempt)})
 	}
 	return all
 }
 
-func (q quantity) of(s state) (sum int64) {
-	for _, column := range q.Columns {
-		sum += s.Columns[column]
+func (c *Config) isConserved(col *column) bool {
+	for _, q := range c.Conserved {
+		if slices.Contains(q.Columns, col.name) {
+			return true
+		}
 	}
-	return sum
+	return false
 }

@@ -8,7 +8,6 @@ import (
 	"maps"
 	"math/big"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/lockstep-tx/lockstep/participants/internal/jsonbody"
@@ -16,7 +15,7 @@ import (
 
 // This file converts between the JSON that applications write and the typed values that are stored.
 
-// fields are the values of some columns. The two maps keep integers exact, and let the SDK copy a value without decoding it.
+// fields are the values of a history row. The two maps keep integers exact, and let the SDK copy a value without decoding it.
 type fields struct {
 	Numbers map[string]int64  `json:"numbers,omitempty"`
 	Texts   map[string]string `json:"texts,omitempty"`
@@ -28,13 +27,19 @@ func (f fields) names() []string {
 
 // decodeObject reads a JSON object. Its whole numbers become int64, also if they are written as 5.0, and the others float64.
 func decodeObject(text []byte) (map[string]any, error) {
+	object, err := decodeExact(text)
+	withNumbers(object)
+	return object, err
+}
+
+// decodeExact leaves numbers as json.Number.
+func decodeExact(text []byte) (map[string]any, error) {
 	var object map[string]any
 	decoder := jsonbody.NewDecoder(bytes.NewReader(text))
 	decoder.UseNumber()
 	if err := decoder.Decode(&object); err != nil || object == nil {
 		return nil, errors.Join(errors.New("it must be one JSON object"), err)
 	}
-	withNumbers(object)
 	return object, nil
 }
 
@@ -73,42 +78,97 @@ func numberOf(number json.Number) any {
 }
 
 // reader takes typed values out of decoded JSON. It collects an error that names the field for each one that is wrong.
-// A null counts as absent, so a plan is searched for nulls first.
 type reader struct{ errs []error }
 
-// rejectNulls reports every null in a value. JavaScript encodes NaN so, and a missing field often leads to one.
-func (r *reader) rejectNulls(key string, value any) {
-	if value == nil {
-		r.errs = append(r.errs, fmt.Errorf("%.200s: it is null; give it a value, or leave it out", key))
-	}
-	object, _ := value.(map[string]any)
-	for _, name := range slices.Sorted(maps.Keys(object)) {
-		r.rejectNulls(key+"."+name, object[name])
+func (r *reader) fail(err error) {
+	if err != nil {
+		r.errs = append(r.errs, err)
 	}
 }
 
 func (r *reader) err() error { return errors.Join(r.errs...) }
 
+// rejectNull reports whether a value is null. JavaScript encodes NaN so, and a missing field often leads to one.
+func (r *reader) rejectNull(key string, value any) bool {
+	if value == nil {
+		r.fail(fmt.Errorf("%.200s: it is null; give it a value, or leave it out", key))
+	}
+	return value == nil
+}
+
+func describeValue(value any) string {
+	if text, isText := value.(string); isText {
+		return fmt.Sprintf("%.80q", text)
+	}
+	return fmt.Sprintf("%.80s", fmt.Sprint(value))
+}
+
+func (r *reader) mustBe(key string, value any, want string) {
+	r.fail(fmt.Errorf("%s: %s must be %s", key, describeValue(value), want))
+}
+
+// as takes a null as absent.
 func as[T any](r *reader, key string, value any, want string) T {
 	typed, ok := value.(T)
 	if !ok && value != nil {
-		if text, isText := value.(string); isText {
-			value = strconv.Quote(text)
-		}
-		r.errs = append(r.errs, fmt.Errorf("%s: %.80v must be %s", key, value, want))
+		r.mustBe(key, value, want)
 	}
 	return typed
 }
 
-func (r *reader) integer(key string, value any) int64 { return as[int64](r, key, value, "an integer") }
-func (r *reader) text(key string, value any) string   { return as[string](r, key, value, "a string") }
+func (r *reader) text(key string, value any) string { return as[string](r, key, value, "a string") }
 
-// each converts the members of an object.
-func each[T any](r *reader, key string, value any, convert func(key string, member any) T) (all map[string]T) {
-	object := as[map[string]any](r, key, value, "an object")
+var anyInteger = &column{Type: integerType}
+
+// units reads a counter's value or change.
+func (r *reader) units(col *column, key string, value any) int64 {
+	if r.rejectNull(key, value) {
+		return 0
+	}
+	var n int64
+	var isExact bool
+	if col.Type == decimalType {
+		n, isExact = unitsOf(decimalOf(value), col.scale())
+	} else {
+		n, isExact = withNumbers(value).(int64)
+	}
+	switch {
+	case !isExact:
+		r.mustBe(key, value, col.expectation())
+	case n < -maxDelta || n > maxDelta:
+		r.fail(fmt.Errorf("%s: %s is beyond the limit of %s", key, col.format(n), col.format(maxDelta)))
+	default:
+		return n
+	}
+	return 0
+}
+
+// value reads a descriptive value.
+func (r *reader) value(col *column, key string, given any) string {
+	value, isValid := col.valueOf(given)
+	if !isValid {
+		r.mustBe(key, given, col.expectation())
+	}
+	r.fail(checkText(key, value, maxValueBytes))
+	return value
+}
+
+// plannedValue admits a null only for a column that tells it from other values.
+func (r *reader) plannedValue(col *column, key string, given any) string {
+	if col.isPlainText() && r.rejectNull(key, given) {
+		return ""
+	}
+	return r.value(col, key, given)
+}
+
+// byColumn converts an object whose members name columns. The result has their keys.
+func byColumn[T any](r *reader, section string, value any, find func(section, name string) (*column, error), convert func(col *column, key string, member any) T) (all map[string]T) {
+	object := as[map[string]any](r, section, value, "an object")
 	for _, name := range slices.Sorted(maps.Keys(object)) {
-		if object[name] != nil {
-			put(&all, name, convert(key+"."+name, object[name]))
+		col, err := find(section, name)
+		r.fail(err)
+		if err == nil {
+			put(&all, col.key, convert(col, section+"."+name, object[name]))
 		}
 	}
 	return all
@@ -132,46 +192,71 @@ func (r *reader) object(key string, value any, known ...string) map[string]any {
 	return object
 }
 
-func (r *reader) fields(key string, value any) (f fields) {
-	for name, member := range each(r, key, value, func(_ string, member any) any { return member }) {
-		if text, isText := member.(string); isText {
+// historyRow takes the types of a history table's columns.
+func (r *reader) historyRow(types map[string]string, section string, value any) (f fields) {
+	r.rejectNull(section, value)
+	for name, member := range as[map[string]any](r, section, value, "an object") {
+		key := section + "." + name
+		switch text, isText := member.(string); {
+		case r.rejectNull(key, member):
+		case types[name] == decimalType:
+			put(&f.Texts, name, r.value(&column{Type: numberType}, key, member))
+		case isText:
 			put(&f.Texts, name, text)
-		} else {
-			put(&f.Numbers, name, as[int64](r, key+"."+name, member, "an integer or a string"))
+		default:
+			put(&f.Numbers, name, r.units(anyInteger, key, member))
 		}
 	}
 	return f
 }
 
-func (r *reader) replacement(key string, value any) replacement {
+func (r *reader) replacement(col *column, key string, value any) replacement {
 	object := r.object(key, value, "from", "to")
-	if object["from"] == nil || object["to"] == nil {
-		r.errs = append(r.errs, fmt.Errorf(`%s: from and to are required; use "" for an empty column`, key))
+	from, hasFrom := object["from"]
+	to, hasTo := object["to"]
+	if r.rejectNull(key, value) || !hasFrom || !hasTo {
+		r.fail(fmt.Errorf(`%s: from and to are required; use "" for an empty text`, key))
+		return replacement{}
 	}
-	return replacement{From: r.text(key+".from", object["from"]), To: r.text(key+".to", object["to"])}
+	return replacement{From: r.plannedValue(col, key+".from", from), To: r.plannedValue(col, key+".to", to)}
 }
 
 // planOf reads a plan as an application writes it.
 func (c *Config) planOf(object map[string]any) (plan, error) {
 	var r reader
 	for _, name := range slices.Sorted(maps.Keys(object)) {
-		if mayBeNull := name == "refuse" || c.AllowNullFields; object[name] != nil || !mayBeNull { // A null refusal is none.
-			r.rejectNulls(name, object[name])
+		if mayBeNull := name == "refuse" || c.AllowNullFields; !mayBeNull { // A null refusal is none.
+			r.rejectNull(name, object[name])
 		}
 	}
 	r.object("plan", object, "account", "amount", "debit", "currency", "try", "confirm", "replace", "require", "append", "refuse", "version")
 	p := plan{
 		Account:  r.text("account", object["account"]),
-		Amount:   r.integer("amount", object["amount"]),
 		Debit:    as[bool](&r, "debit", object["debit"], "true or false"),
 		Currency: r.text("currency", object["currency"]),
-		Try:      each(&r, "try", object["try"], r.integer),
-		Confirm:  each(&r, "confirm", object["confirm"], r.integer),
-		Replace:  each(&r, "replace", object["replace"], r.replacement),
-		Require:  each(&r, "require", object["require"], r.text),
-		Append:   each(&r, "append", object["append"], r.fields),
+		Try:      byColumn(&r, "try", object["try"], c.counter, r.units),
+		Confirm:  byColumn(&r, "confirm", object["confirm"], c.counter, r.units),
+		Replace:  byColumn(&r, "replace", object["replace"], c.replaceable, r.replacement),
+		Require:  byColumn(&r, "require", object["require"], c.descriptive, r.plannedValue),
 		Refuse:   r.text("refuse", object["refuse"]),
 		version:  r.text("version", object["version"]),
 	}
+	for table, row := range as[map[string]any](&r, "append", object["append"], "an object") {
+		put(&p.Append, table, r.historyRow(c.History[table], "append."+table, row))
+	}
+	if object["amount"] != nil {
+		p.Amount = r.units(c.unitOf(p), "amount", object["amount"])
+	}
 	return p, r.err()
+}
+
+// unitOf returns the finest of the counters that a plan changes.
+func (c *Config) unitOf(p plan) *column {
+	finest := anyInteger
+	for _, col := range c.columns {
+		if p.addsTo(col) && col.Type == decimalType && col.scale() >= finest.scale() {
+			finest = col
+		}
+	}
+	return finest
 }

@@ -28,10 +28,10 @@ type plan struct {
 	Amount   int64  `json:"amount,omitempty"`
 	Debit    bool   `json:"debit,omitempty"`
 	Currency string `json:"currency,omitempty"`
-	// Try and Confirm are added to integer columns. A cancel subtracts Try.
+	// Try and Confirm are added to counters, by their keys and in their smallest units. A cancel subtracts Try.
 	Try     map[string]int64 `json:"try,omitempty"`
 	Confirm map[string]int64 `json:"confirm,omitempty"`
-	// Replace changes text columns at the confirm. Require has the texts that the try must find.
+	// Replace changes descriptive columns at the confirm. Require has the values that the try must find.
 	Replace map[string]replacement `json:"replace,omitempty"`
 	Require map[string]string      `json:"require,omitempty"`
 	// Append has one row for each of some history tables.
@@ -51,9 +51,9 @@ type replacement struct {
 // complete checks a plan from the application or the file, and fills in what it may leave out.
 func (c *Config) complete(p plan, account string) (plan, error) {
 	if p.Refuse != "" {
-		return plan{Account: account, Refuse: p.Refuse}, checkText("refuse", p.Refuse)
+		return plan{Account: account, Refuse: p.Refuse}, checkText("refuse", p.Refuse, maxTextBytes)
 	}
-	errs := []error{c.checkDeltas("try", p.Try), c.checkDeltas("confirm", p.Confirm), c.checkTexts(p), c.checkAppend(p.Append), checkInteger("amount", p.Amount), checkVersion(p.version)}
+	errs := []error{c.checkAppend(p.Append), checkVersion(p.version)}
 	switch {
 	case p.Account != "" && p.Account != account:
 		errs = append(errs, fmt.Errorf("account: it is %.80q, but the payload's field %s is %q", p.Account, c.AccountField, account))
@@ -67,51 +67,35 @@ func (c *Config) complete(p plan, account string) (plan, error) {
 	}
 	p.Account = account
 	var largest int64
-	for _, name := range c.order {
-		col, try, confirm := c.Columns[name], p.Try[name], p.Confirm[name]
-		if err := col.checkReservation(name, try, confirm); err != nil {
+	for _, col := range c.columns {
+		try, confirm := p.Try[col.key], p.Confirm[col.key]
+		largest = max(largest, try, -try, confirm, -confirm)
+	}
+	for _, l := range c.limits {
+		if err := l.reserve(&p); err != nil {
 			return p, err
 		}
-		largest = max(largest, try, -try, confirm, -confirm)
-		p.Debit = p.Debit || col.Min != nil && try < 0 || col.Max != nil && try > 0
+		isCappedCredit := l.reservedKey != "" && l.side == "max" && c.isConserved(l.column) && p.Try[l.column.key] == 0 && p.Confirm[l.column.key] > 0 && len(l.signs) == 1
+		p.Debit = p.Debit || l.need(p) > 0 && !isCappedCredit
 	}
 	p.Amount = cmp.Or(p.Amount, largest)
 	p.Debit = p.Debit || len(p.Replace) > 0
 	return p, nil
 }
 
-// checkReservation makes sure that only a try moves a column towards a bound, because only a try can be refused.
-// Whatever a try moves away from a bound is a reservation, which its confirm and its cancel both take back.
-func (c column) checkReservation(name string, try, confirm int64) error {
-	for direction, limit := range map[int64]*bound{1: c.Min, -1: c.Max} {
-		reserved, released := max(0, direction*try), max(0, -direction*confirm)
-		switch {
-		case limit == nil:
-		case released > reserved:
-			return fmt.Errorf("confirm.%s: it adds %d, but the try has not reserved that; a confirm cannot be refused, so the column could pass its bound of %d", name, confirm, *limit)
-		case released < reserved:
-			return fmt.Errorf("try.%s: it adds %d, which the confirm does not take back; a cancel could then take the column past its bound of %d, so add it in the confirm", name, try, *limit)
+func (p plan) addsTo(col *column) bool { return p.Try[col.key] != 0 || p.Confirm[col.key] != 0 }
+
+// checkKnownColumns takes a plan that another file may have made.
+func (c *Config) checkKnownColumns(p plan) error {
+	for _, unknown := range [][2]string{
+		{"try", unknownKey(c, p.Try, true)}, {"confirm", unknownKey(c, p.Confirm, true)},
+		{"replace", unknownKey(c, p.Replace, false)}, {"require", unknownKey(c, p.Require, false)},
+	} {
+		if section, key := unknown[0], unknown[1]; key != "" {
+			return fmt.Errorf("%s.%.100s: the file lists no such column", section, describeKey(key))
 		}
 	}
 	return nil
-}
-
-func (c *Config) checkDeltas(key string, deltas map[string]int64) (err error) {
-	for _, name := range slices.Sorted(maps.Keys(deltas)) {
-		err = errors.Join(err, c.checkIntegerColumn(key, name), checkInteger(key+"."+name, deltas[name]))
-	}
-	return err
-}
-
-func (c *Config) checkTexts(p plan) (err error) {
-	for _, name := range slices.Sorted(maps.Keys(p.Replace)) {
-		r := p.Replace[name]
-		err = errors.Join(err, c.checkReplaceable(name), checkText("replace."+name+".from", r.From), checkText("replace."+name+".to", r.To))
-	}
-	for _, name := range slices.Sorted(maps.Keys(p.Require)) {
-		err = errors.Join(err, c.checkTextColumn("require", name), checkText("require."+name, p.Require[name]))
-	}
-	return err
 }
 
 // checkAppend requires every column, because a row that the database rejects would stop a confirm.
@@ -125,10 +109,10 @@ func (c *Config) checkAppend(rows map[string]fields) (err error) {
 		for _, name := range slices.Sorted(maps.Keys(types)) {
 			number, isNumber := row.Numbers[name]
 			text, isText := row.Texts[name]
-			if types[name] == integerType && !isNumber || types[name] == textType && !isText {
+			if types[name] == integerType && !isNumber || types[name] != integerType && !isText {
 				err = errors.Join(err, fmt.Errorf("%s.%s: a value of type %s is required", key, name, types[name]))
 			}
-			err = errors.Join(err, checkInteger(key+"."+name, number), checkText(key+"."+name, text))
+			err = errors.Join(err, checkInteger(key+"."+name, number), checkText(key+"."+name, text, maxTextBytes))
 		}
 		for _, name := range row.names() {
 			if types[name] == "" {
@@ -137,27 +121,6 @@ func (c *Config) checkAppend(rows map[string]fields) (err error) {
 		}
 	}
 	return err
-}
-
-func (c *Config) checkIntegerColumn(key, name string) error {
-	if col, isListed := c.Columns[name]; !isListed || col.isText() {
-		return fmt.Errorf("%s.%.80s: the file lists no such integer column", key, name)
-	}
-	return nil
-}
-
-func (c *Config) checkTextColumn(key, name string) error {
-	if !c.Columns[name].isText() {
-		return fmt.Errorf("%s.%.80s: the file lists no such text column", key, name)
-	}
-	return nil
-}
-
-func (c *Config) checkReplaceable(name string) error {
-	if !c.Columns[name].Replaceable {
-		return fmt.Errorf("replace.%.80s: the file lists no such replaceable column", name)
-	}
-	return nil
 }
 
 func checkInteger(key string, n int64) error {
@@ -177,9 +140,9 @@ func checkVersion(version string) error {
 	return nil
 }
 
-func checkText(key, text string) error {
-	if len(text) > maxTextBytes || !utf8.ValidString(text) || strings.ContainsRune(text, 0) {
-		return fmt.Errorf("%s: it must be UTF-8 of at most %d bytes, without a zero byte", key, maxTextBytes)
+func checkText(key, text string, maxBytes int) error {
+	if len(text) > maxBytes || !utf8.ValidString(text) || strings.ContainsRune(text, 0) {
+		return fmt.Errorf("%s: it must be UTF-8 of at most %d bytes, without a zero byte", key, maxBytes)
 	}
 	return nil
 }

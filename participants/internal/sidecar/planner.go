@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"slices"
 	"strings"
 	"time"
 
@@ -22,7 +23,7 @@ func invalid(format string, args ...any) error {
 
 // plan is the branch.Planner.
 func (s *Sidecar) plan(ctx context.Context, request branch.PlanRequest) (json.RawMessage, error) {
-	if _, isListed := s.config.Branches[request.Name]; !isListed && request.Name != closeBranch {
+	if _, isListed := s.config.Branches[request.Name]; !isListed && !slices.Contains(s.config.servedBranches(), request.Name) {
 		return nil, invalid("the file lists no branch %.80q", request.Name)
 	}
 	object, err := decodeObject(request.Payload)
@@ -38,7 +39,12 @@ func (s *Sidecar) plan(ctx context.Context, request branch.PlanRequest) (json.Ra
 	if !isText {
 		return nil, invalid("payload: the field %s must be a string with the account's id", s.config.AccountField)
 	}
-	if err := s.table.idType.check(account); err != nil {
+	if l := s.layout(); request.Name != idsBranch {
+		err = l.key.check(account)
+	} else if !l.isIDAccount(account) {
+		err = invalid("only the account %s reserves ids", idAccount)
+	}
+	if err != nil {
 		return nil, err
 	}
 	if request.Key.Gid == "" {
@@ -104,8 +110,15 @@ func (s *Sidecar) promisedPlan(ctx context.Context, request branch.PlanRequest, 
 }
 
 func (s *Sidecar) newPlan(ctx context.Context, request branch.PlanRequest, account string, object map[string]any) (_ json.RawMessage, err error) {
-	if request.Name == closeBranch { // It is a debit, so that the at-risk policy can stop it.
-		return json.Marshal(plan{Account: account, Debit: true})
+	switch {
+	case slices.Contains(s.config.RetiredBranches, request.Name):
+		return nil, invalid("branch %s is retired", request.Name)
+	case slices.Contains(builtinBranches, request.Name):
+		p, err := s.builtinPlan(ctx, request.Name, account, object)
+		if err != nil {
+			return nil, err
+		}
+		return json.Marshal(p)
 	}
 	began := time.Now()
 	defer func() { s.metrics.notePlan(request.Name, time.Since(began), err) }()
@@ -145,5 +158,5 @@ func (s *Sidecar) write(ctx context.Context, request branch.PlanRequest, object 
 	if err != nil {
 		return nil, err
 	}
-	return decodeObject(body)
+	return decodeExact(body)
 }

@@ -19,7 +19,7 @@ import (
 // This file keeps the plan of a registered branch until its client sends the try, which may reach another process.
 // A lost row loses no money: the confirm has the registered plan, and the SDK checks and posts that one.
 
-// PromiseTable is the sidecar's only table besides the SDK's and the team's.
+// PromiseTable has the promised plans.
 const PromiseTable = "lockstep_plan"
 
 // promiseLifetime is far longer than a client takes between its registration and its try.

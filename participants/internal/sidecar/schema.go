@@ -4,151 +4,202 @@ import (
 	"context"
 	"database/sql"
 	"errors"
-	"fmt"
 	"maps"
-	"math"
-	"regexp"
 	"slices"
 	"strconv"
-	"strings"
 
-	"github.com/lockstep-tx/lockstep/participants/barrier"
+	"github.com/lockstep-tx/lockstep/participants/internal/catalog"
+	"github.com/lockstep-tx/lockstep/participants/sqldb"
 )
 
-// This file compares the team's tables with the file before the sidecar serves. A value that the database rejected later
-// would stop a confirm, which must not fail.
+// This file matches the sidecar's file with the definitions of the team's tables.
 
-const maxAccountBytes = 128
+// layout says how the file's columns are stored. It does not change; after a migration the sidecar reads a new one.
+type layout struct {
+	*Config
+	dialect sqldb.Dialect
+	sql     *catalog.Table
+	key     rowKey
+	// fields are the stored columns, and the lock column. fieldOf has them by key.
+	fields  []*field
+	fieldOf map[string]*field
+	history map[string]*historyTable
+	// admitted is what the columns' types and constraints require of the counters.
+	admitted []inequality
+	parents  []parent
+	// hasUniqueKey means that an index keeps two rows from sharing an id.
+	hasUniqueKey bool
+	// joinsReads means that all columns have types which sqlconn.Joined can read.
+	joinsReads bool
+	selectRows string
 
-// idType restricts ids to the one spelling that the id column returns. Any other would be a second account on the same row.
-type idType int
+	findings Findings
+	// isUsable means that every column exists with a type that can hold it.
+	isUsable bool
+}
 
-const (
-	textID idType = iota
-	integerID
-	uuidID
-)
-
-var uuidPattern = regexp.MustCompile(`^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$`)
-
-func (t idType) check(id string) error {
-	switch n, err := strconv.ParseInt(id, 10, 64); {
-	case t == integerID && (err != nil || strconv.FormatInt(n, 10) != id):
-		return fmt.Errorf("%w: account %.80q must be an integer without leading zeros, in a JSON string", barrier.ErrInvalid, id)
-	case t == uuidID && !uuidPattern.MatchString(id):
-		return fmt.Errorf("%w: account %.80q must be a UUID in lower case", barrier.ErrInvalid, id)
+// readLayout reads no rows.
+func readLayout(ctx context.Context, c *Config, db *sql.DB, d sqldb.Dialect) (_ *layout, err error) {
+	l := &layout{Config: c, dialect: d, fieldOf: map[string]*field{}, history: map[string]*historyTable{}}
+	if l.sql, err = l.readTable(ctx, db, c.Table); err != nil || l.sql == nil {
+		return l, err
 	}
-	return barrier.CheckID("account", id, maxAccountBytes)
-}
-
-// integerLimits has the greatest value of each signed integer type. SQLite has 64 bits whatever the declared type.
-var integerLimits = map[string]int64{
-	"INT8": math.MaxInt64, "BIGINT": math.MaxInt64, "INT4": math.MaxInt32, "INT": math.MaxInt32, "INTEGER": math.MaxInt32,
-	"MEDIUMINT": 1<<23 - 1, "INT2": math.MaxInt16, "SMALLINT": math.MaxInt16, "TINYINT": math.MaxInt8,
-}
-
-// joinableTypes are PostgreSQL's names.
-var joinableTypes = []string{"INT2", "INT4", "INT8", "TEXT", "VARCHAR"}
-
-// integerLimit returns 0 for another type. An unsigned one cannot hold a replica's balance, which may be negative for a moment.
-func (t table) integerLimit(column *sql.ColumnType) int64 {
-	name := strings.ToUpper(column.DatabaseTypeName())
-	if t.dialect.Dialect == barrier.SQLite && strings.Contains(name, "INT") {
-		return math.MaxInt64
+	l.findColumns()
+	for _, name := range slices.Sorted(maps.Keys(c.History)) {
+		found, err := l.readTable(ctx, db, name)
+		if err != nil {
+			return nil, err
+		}
+		if found != nil {
+			l.history[name] = l.findHistoryColumns(name, found)
+		}
 	}
-	return integerLimits[name]
+	if l.isUsable = l.findings.refusal() == nil; !l.isUsable {
+		return l, nil
+	}
+	all := slices.Concat(l.key, l.fields)
+	l.hasUniqueKey = l.sql.IsUnique(l.key.names())
+	l.joinsReads = !slices.ContainsFunc(all, func(f *field) bool { return f.Type == textType && f.sql.Class != catalog.Text })
+	l.selectRows = "SELECT " + selectedList(all) + " FROM " + l.sql.SQL()
+	l.checkKey()
+	l.checkColumns()
+	l.checkConstraints()
+	l.checkGuard()
+	for _, name := range slices.Sorted(maps.Keys(l.history)) {
+		l.checkHistoryTable(l.history[name])
+	}
+	return l, l.findParents(ctx, db)
 }
 
-func (t table) isUnlimitedText(column *sql.ColumnType) bool {
-	name := strings.ToUpper(column.DatabaseTypeName())
-	return strings.HasSuffix(name, "TEXT") && name != "TINYTEXT" || t.dialect.Dialect == barrier.SQLite && strings.Contains(name, "CHAR")
-}
-
-func columnTypes(ctx context.Context, db *sql.DB, query string) (_ []*sql.ColumnType, err error) {
-	rows, err := db.QueryContext(ctx, query+" WHERE 1 = 0")
-	if err != nil {
+// readTable returns nil if the table is missing.
+func (l *layout) readTable(ctx context.Context, db *sql.DB, name string) (*catalog.Table, error) {
+	t, err := catalog.Read(ctx, db, l.dialect.Dialect, name)
+	switch {
+	case errors.Is(err, catalog.ErrNoTable):
+		l.findings.add(Refusal, "table %q does not exist, or this database user cannot see it; run your migration, or pass --create-tables", name)
+		return nil, nil
+	case err != nil:
 		return nil, err
+	case t.Unsafe != "":
+		l.findings.add(Refusal, "table %q could lose a commit, because %s; make it an ordinary transactional table", name, t.Unsafe)
 	}
-	defer func() { err = errors.Join(err, rows.Err(), rows.Close()) }()
-	return rows.ColumnTypes()
+	return t, nil
 }
 
-// inspect sets the type of the id, and returns the capacity of each integer column.
-func (t *table) inspect(ctx context.Context, db *sql.DB) (capacity map[string]int64, _ error) {
-	types, err := columnTypes(ctx, db, t.selectAll())
-	if err != nil {
-		return nil, fmt.Errorf("table %q must exist with the columns that the file names; run your migration, or pass --create-tables: %w", t.Table, err)
-	}
-	switch id := strings.ToUpper(types[0].DatabaseTypeName()); {
-	case strings.Contains(id, "INT"):
-		t.idType = integerID
-	case id == "UUID" && t.dialect.Dialect != barrier.SQLite:
-		t.idType = uuidID
-	}
-	t.joinsReads = !slices.ContainsFunc(types, func(c *sql.ColumnType) bool { return !slices.Contains(joinableTypes, c.DatabaseTypeName()) })
-	capacity = map[string]int64{}
-	var errs []error
-	for i, name := range t.stateColumns() {
-		col, found := t.Columns[name], types[i+1]
-		capacity[name] = t.integerLimit(found) / 2
-		switch {
-		case !col.isText() && capacity[name] == 0:
-			errs = append(errs, fmt.Errorf("column %q of %q has the type %s; it must be a signed integer, preferably bigint", name, t.Table, found.DatabaseTypeName()))
-		case col.Replaceable && !t.isUnlimitedText(found):
-			errs = append(errs, fmt.Errorf("column %q of %q has the type %s; a replaceable column must have the type text", name, t.Table, found.DatabaseTypeName()))
-		}
-	}
-	for _, name := range slices.Sorted(maps.Keys(t.History)) {
-		errs = append(errs, t.inspectHistory(ctx, db, name))
-	}
-	return capacity, errors.Join(errs...)
-}
-
-func (t table) inspectHistory(ctx context.Context, db *sql.DB, name string) error {
-	own := slices.Sorted(maps.Keys(t.History[name]))
-	types, err := columnTypes(ctx, db, "SELECT "+strings.Join(t.quoteAll(slices.Concat(own, historyKey)), ", ")+" FROM "+t.quote(name))
-	if err != nil {
-		return fmt.Errorf("history table %q must exist with the columns %s and those that the file names: %w", name, strings.Join(historyKey, ", "), err)
-	}
-	for i, column := range own {
-		isText := t.History[name][column] == textType
-		if isText && !t.isUnlimitedText(types[i]) || !isText && t.integerLimit(types[i]) != math.MaxInt64 {
-			err = errors.Join(err, fmt.Errorf("column %q of %q has the type %s; it must be %s", column, name, types[i].DatabaseTypeName(), sqlType(isText)))
-		}
-	}
-	return err
-}
-
-func sqlType(isText bool) string {
-	if isText {
-		return "text"
-	}
-	return "bigint"
-}
-
-// create makes the missing tables from the file.
-func (t table) create(ctx context.Context, db *sql.DB) error {
-	createTable := func(name string, definitions ...string) string {
-		return "CREATE TABLE IF NOT EXISTS " + t.quote(name) + " (" + strings.Join(definitions, ", ") + ")"
-	}
-	definitions := []string{t.quote(t.ID) + " varchar(128) PRIMARY KEY"}
-	for _, name := range t.stateColumns() {
-		definition := t.quote(name) + " " + sqlType(t.Columns[name].isText())
-		if !t.Columns[name].Nullable {
-			definition += " NOT NULL"
-		}
-		definitions = append(definitions, definition)
-	}
-	statements := []string{createTable(t.Table, definitions...)}
-	for name, columns := range t.History {
-		definitions := []string{"gid varchar(128) NOT NULL", "branch_id varchar(128) NOT NULL", "account varchar(128) NOT NULL"}
-		for _, column := range slices.Sorted(maps.Keys(columns)) {
-			definitions = append(definitions, t.quote(column)+" "+sqlType(columns[column] == textType)+" NOT NULL")
-		}
-		statements = append(statements, createTable(name, append(definitions, "PRIMARY KEY (gid, branch_id)")...))
-	}
-	if err := t.dialect.Migrate(ctx, db, statements...); err != nil {
-		return fmt.Errorf("create the file's tables: %w", err)
+// findColumn returns nil unless the table has exactly one of some names.
+func (l *layout) findColumn(t *catalog.Table, candidates ...string) *catalog.Column {
+	found := slices.DeleteFunc(slices.Clone(candidates), func(name string) bool { return t.Column(name) == nil })
+	switch len(found) {
+	case 0:
+		l.findings.add(Refusal, "table %q has no column %s; run your migration. For a renamed column set its key column, and for a dropped one stored: false", t.Name, joinEach(candidates, " or ", strconv.Quote))
+	case 1:
+		return t.Column(found[0])
+	default:
+		l.findings.add(Refusal, "table %q has the columns %s, but the file takes them for names of one column; list only one", t.Name, joinEach(found, " and ", strconv.Quote))
 	}
 	return nil
+}
+
+// findField returns nil if the table cannot hold a column.
+func (l *layout) findField(t *catalog.Table, col *column) *field {
+	c := l.findColumn(t, col.SQLNames...)
+	if c == nil {
+		return nil
+	}
+	f := newField(t.Dialect, col, c)
+	if err := f.typeError(); err != nil {
+		l.findings.add(Refusal, "column %q of %q has the type %s; %v", c.Name, t.Name, c.Type, err)
+	}
+	if c.Computed {
+		l.findings.add(Refusal, "the database computes column %q of %q; do not list it", c.Name, t.Name)
+	}
+	return f
+}
+
+func (l *layout) findColumns() {
+	for _, name := range l.ID {
+		if c := l.findColumn(l.sql, name); c != nil {
+			l.key = append(l.key, newKeyField(l.sql.Dialect, c, len(l.ID) > 1))
+		}
+	}
+	for _, col := range l.storedColumns() {
+		f := l.findField(l.sql, col)
+		if f == nil {
+			continue
+		}
+		isUnlimited := f.sql.Size == 0 && f.sql.Labels == nil
+		f.isVerbatim = f.isPlainText() && !f.Adopt && (!f.Replaceable || l.Lock != "" && isUnlimited)
+		l.fields = append(l.fields, f)
+		l.fieldOf[f.key] = f
+	}
+}
+
+// storedColumns includes the lock column.
+func (c *Config) storedColumns() []*column {
+	stored := slices.DeleteFunc(slices.Clone(c.columns), func(col *column) bool { return !col.isStored() })
+	if c.Lock != "" {
+		stored = append(stored, &column{Type: integerType, SQLNames: names{c.Lock}, name: c.Lock, key: lockKey})
+	}
+	return stored
+}
+
+// fieldNamed takes a name in the table. It returns nil unless that is a listed column or a part of the key.
+func (l *layout) fieldNamed(name string) *field {
+	for _, f := range slices.Concat(l.key, l.fields) {
+		if f.sql == l.sql.Column(name) {
+			return f
+		}
+	}
+	return nil
+}
+
+func (l *layout) checkKey() {
+	if !l.hasUniqueKey {
+		l.findings.add(Obstacle, "no unique index of %q covers the id %q, so two rows could share an account; list all columns of the primary key under id, or add a unique index", l.Table, l.key.names())
+	}
+	for _, f := range l.key {
+		if f.sql.Serial && l.IDs == "" {
+			l.findings.add(Obstacle, "the database generates %q, so rows that are created in two regions can get the same id; set ids: sidecar and take new ids from POST /ids, or set ids: application if you keep them apart yourself", f.name)
+		}
+	}
+	if l.IDs == idsBySidecar && (len(l.key) > 1 || l.key[0].sql.Class != catalog.Integer) {
+		l.findings.add(Refusal, "ids: sidecar requires a key of one integer column; remove it, and use random ids such as UUIDs")
+	}
+}
+
+// leftBehind returns the columns that are not replicated.
+func (l *layout) leftBehind() []string {
+	left := []string{}
+	for _, c := range l.sql.Columns {
+		if l.fieldNamed(c.Name) == nil && !c.Computed {
+			left = append(left, c.Name)
+		}
+	}
+	return left
+}
+
+func needsValue(c *catalog.Column) bool { return c.NotNull && !c.HasDefault }
+
+func (l *layout) checkColumns() {
+	left := l.leftBehind()
+	if len(left) > 0 {
+		l.findings.add(Warning, "the columns %q are not listed, so other regions get their defaults, and a region that loses its disks loses their values; list those that matter", left)
+	}
+	for _, name := range left {
+		if needsValue(l.sql.Column(name)) {
+			l.findings.add(Obstacle, "column %q is NOT NULL without a default, and is not listed, so no row can arrive from another region; list it, or give it a default in the database", name)
+		}
+	}
+	for _, f := range l.fields {
+		switch {
+		case f.Adopt && needsValue(f.sql):
+			l.findings.add(Refusal, "column %q has adopt, so a row can arrive before its value; give it a default in the database, or allow NULL", f.name)
+		case f.Personal && f.fitError("") != nil:
+			l.findings.add(Obstacle, "column %q is personal, but closing an account cannot empty it; allow NULL in it", f.name)
+		case f.sql.Stamped && !f.CopyOnly:
+			l.findings.add(Warning, "the database sets %q at each update, which drift repair would revert; list it with copy_only: true", f.name)
+		case f.Type == textType && f.sql.Class != catalog.Text:
+			l.findings.add(Warning, "column %q is listed as text, but has the type %s; for a table that is not adopted yet, use type: %s", f.name, f.sql.Type, descriptiveType(f.sql))
+		}
+	}
 }

@@ -8,14 +8,15 @@ package sidecar
 import (
 	"cmp"
 	"context"
+	"database/sql"
 	"fmt"
 	"log/slog"
 	"maps"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/api/client"
-	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/branch"
 	"github.com/lockstep-tx/lockstep/participants/internal/firstn"
 	"github.com/lockstep-tx/lockstep/participants/replicated"
@@ -37,7 +38,7 @@ type Options struct {
 	CreateTables bool
 	// CheckEveryPosting is replicated.Table.CheckEveryPosting.
 	CheckEveryPosting bool
-	// Coordinator may be nil. The sidecar then closes no accounts, and reads only those whose home is here.
+	// Coordinator may be nil. The sidecar then starts no transactions of its own, and reads only the accounts whose home is here.
 	Coordinator Coordinator
 	Log         *slog.Logger
 }
@@ -46,8 +47,8 @@ type Options struct {
 type Sidecar struct {
 	Options
 	config      *Config
-	table       table
-	rules       rules
+	table       *table
+	ids         idRange
 	participant *branch.Participant
 	accounts    *replicated.Accounts[state]
 	application *application // nil if the file has every plan
@@ -59,7 +60,7 @@ type Sidecar struct {
 // Open checks the tables against the file, creates Lockstep's own, and registers the branches with p.
 func Open(ctx context.Context, c *Config, p *branch.Participant, o Options) (_ *Sidecar, err error) {
 	db, dialect := p.Barrier().DB(), sqldb.Dialect{Dialect: p.Barrier().Dialect()}
-	s := &Sidecar{Options: o, config: c, table: table{Config: c, dialect: dialect}, rules: rules{Config: c}, participant: p, promises: promises{db, dialect}}
+	s := &Sidecar{Options: o, config: c, table: &table{db: db, log: o.Log}, ids: idRange{turn: make(chan struct{}, 1)}, participant: p, promises: promises{db, dialect}}
 	switch address, name := cmp.Or(o.App, c.App), c.needsApp(); {
 	case address != "":
 		if s.application, err = newApplication(address); err != nil {
@@ -69,11 +70,11 @@ func Open(ctx context.Context, c *Config, p *branch.Participant, o Options) (_ *
 		return nil, fmt.Errorf("branches.%s: it has no plan in the file, so the key app or the flag --app is required", name)
 	}
 	if o.CreateTables {
-		if err := s.table.create(ctx, db); err != nil {
+		if err := createTables(ctx, c, db, dialect); err != nil {
 			return nil, err
 		}
 	}
-	if s.rules.capacity, err = s.table.inspect(ctx, db); err != nil {
+	if err := s.check(ctx, dialect); err != nil {
 		return nil, err
 	}
 	if err := s.promises.migrate(ctx); err != nil {
@@ -82,20 +83,69 @@ func Open(ctx context.Context, c *Config, p *branch.Participant, o Options) (_ *
 	if err := s.homes.note(ctx, p.Barrier()); err != nil {
 		return nil, err
 	}
-	accounts := s.table.replicated(s.rules)
+	accounts := replicated.Table[state]{Name: c.Table, ReadAll: s.table.readAll, Projection: s.table, Posted: s.table.posted, Erase: c.erase}
 	accounts.Conserved, accounts.StrictTries = c.quantities(), true
 	accounts.CheckEveryPosting = o.CheckEveryPosting
 	if s.accounts, err = replicated.New(ctx, p, accounts); err != nil {
 		return nil, err
 	}
-	for name := range c.Branches {
-		replicated.Handle(s.accounts, name, s.rules.branch())
+	for _, name := range c.servedBranches() {
+		replicated.Handle(s.accounts, name, s.table.branch(name))
 	}
-	replicated.Handle(s.accounts, closeBranch, s.rules.closing())
 	s.metrics = newMetrics(db)
 	p.OfferPlans(s.plan)
 	p.ReportInvariants(s.invariants)
 	return s, nil
+}
+
+func (s *Sidecar) layout() *layout { return s.table.layout.Load() }
+
+func (s *Sidecar) check(ctx context.Context, d sqldb.Dialect) error {
+	l, err := checkedLayout(ctx, s.config, s.table.db, d, false)
+	if err != nil {
+		return fmt.Errorf("check table %q: %w", s.config.Table, err)
+	}
+	if err := l.findings.refusal(); err != nil {
+		return err
+	}
+	s.use(l)
+	if err := s.table.migrate(ctx); err != nil {
+		return fmt.Errorf("prepare the tables lockstep_listing and lockstep_replaced: %w", err)
+	}
+	return nil
+}
+
+// use logs the findings that are new.
+func (s *Sidecar) use(l *layout) {
+	before := s.table.layout.Swap(l)
+	for _, f := range l.findings {
+		if before == nil || !slices.Contains(before.findings, f) {
+			s.Log.Warn(f.Text, "severity", f.Severity.String())
+		}
+	}
+}
+
+// refresh follows a migration. It also takes a layout that would be refused at the start, because the open holds must end.
+func (s *Sidecar) refresh(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	l, err := readLayout(ctx, s.config, s.table.db, s.layout().dialect)
+	if err != nil {
+		return err
+	}
+	if !l.isUsable {
+		return l.findings.refusal()
+	}
+	s.use(l)
+	return nil
+}
+
+// refreshInterval is short while the file expects a rename, because calls fail from the rename until the next refresh.
+func (c *Config) refreshInterval() time.Duration {
+	if slices.ContainsFunc(c.columns, func(col *column) bool { return len(col.SQLNames) > 1 }) {
+		return 250 * time.Millisecond
+	}
+	return 10 * time.Second
 }
 
 // Run does the background work until ctx ends.
@@ -103,10 +153,16 @@ func (s *Sidecar) Run(ctx context.Context) {
 	expiry, homes := time.NewTicker(time.Minute), time.NewTicker(promiseLifetime)
 	defer expiry.Stop()
 	defer homes.Stop()
+	schema := time.NewTicker(s.config.refreshInterval())
+	defer schema.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return
+		case <-schema.C:
+			if err := s.refresh(ctx); err != nil && ctx.Err() == nil {
+				s.Log.Warn("the table's definition was not taken over; retrying", "err", err)
+			}
 		case <-homes.C:
 			if err := s.homes.note(ctx, s.participant.Barrier()); err != nil && ctx.Err() == nil {
 				s.Log.Warn("unregistered tries stay admitted for accounts that have moved; retrying later", "err", err)
@@ -119,14 +175,18 @@ func (s *Sidecar) Run(ctx context.Context) {
 	}
 }
 
-// invariants gives drift scans the rows that are beyond a bound or have two values.
+// invariants gives drift scans the accounts that are beyond a bound or have two values. Their rows may not show that.
 func (s *Sidecar) invariants(ctx context.Context, _ func(string) bool) (branch.Invariants, error) {
 	const maxReported = 100
 	faulty := firstn.New[string](maxReported)
-	err := s.table.scan(ctx, barrier.Reading(s.participant.Barrier().DB()), "", nil, func(id string, row state) {
-		if found := s.rules.violations(row); len(found) > 0 {
-			faulty.Add(id, "account "+id+": "+strings.Join(found, "; "))
+	l := s.layout()
+	err := l.eachPage(ctx, s.table.db, func(_ *sql.Tx, page recordPage) error {
+		for _, a := range page {
+			if found := l.violations(a.Current); len(found) > 0 {
+				faulty.Add(a.ID, "account "+a.ID+": "+strings.Join(found, "; "))
+			}
 		}
+		return nil
 	})
 	violations := maps.Collect(faulty.All())
 	if n := faulty.Omitted(); n > 0 {

@@ -56,7 +56,7 @@ func TestAReplicaPostsThePlanAndItsHistoryOnce(t *testing.T) {
 			s.annHas(`{"from; --":70,"group":0,"held":0,"points":30,"seat":""}`)
 			var rows, points int
 			var gid, account, text string
-			must(t, s.db.QueryRowContext(t.Context(), "SELECT count(*), min(points), min(gid), min(account), min("+s.table.quote("it's")+") FROM "+s.table.quote("table")).Scan(&rows, &points, &gid, &account, &text))
+			must(t, s.db.QueryRowContext(t.Context(), "SELECT count(*), min(points), min(gid), min(account), min("+s.layout().quote("it's")+") FROM "+s.layout().quote("table")).Scan(&rows, &points, &gid, &account, &text))
 			if got := fmt.Sprint(rows, points, " "+gid+" "+account+" "+text); got != "1 -70 paid ann redeemed" {
 				t.Errorf("the history is %s", got)
 			}
@@ -357,7 +357,7 @@ func TestAnExistingTableIsAdopted(t *testing.T) {
 		s.want("GET /accounts/07", "", 400, "leading zeros")
 		s.want("POST /accounts", `{"id":"8","row":{"name":"Bob"}}`, 204, "")
 		s.want(callRoute("g", "award", "try"), `{"member":"8","n":5}`, 200, "")
-		if s.table.dialect.Dialect != barrier.SQLite {
+		if s.layout().dialect.Dialect != barrier.SQLite {
 			s.want(callRoute("large", "award", "try"), `{"member":"8","n":3000000000}`, 409, "column_full")
 		}
 	})

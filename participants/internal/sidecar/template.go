@@ -5,8 +5,13 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
+	"time"
 
 	"cel.dev/cel-go/cel"
+	"cel.dev/cel-go/common/types"
+	"cel.dev/cel-go/common/types/ref"
+	"cel.dev/cel-go/common/types/traits"
 )
 
 // This file makes plans from the CEL expressions in the file.
@@ -56,7 +61,7 @@ func (t *template) checkPayload(payload map[string]any, accountField string) err
 
 // compile also checks the names of the columns, which do not depend on a payload.
 func (t *template) compile(c *Config, key string) error {
-	env, err := cel.NewEnv(cel.Variable("payload", cel.MapType(cel.StringType, cel.DynType)))
+	env, err := cel.NewEnv(cel.Variable("payload", cel.MapType(cel.StringType, cel.DynType)), decimalFunction)
 	if err != nil {
 		return err
 	}
@@ -66,6 +71,7 @@ func (t *template) compile(c *Config, key string) error {
 			errs = append(errs, fmt.Errorf("%s.%w", key, err))
 		}
 	}
+	listed := func(_ *column, err error) { check(err) }
 	add := func(source string, path ...string) { check(t.add(env, source, path)) }
 	for _, single := range [][2]string{{"refuse", t.Refuse}, {"amount", t.Amount}, {"currency", t.Currency}} {
 		if single[1] != "" {
@@ -74,16 +80,16 @@ func (t *template) compile(c *Config, key string) error {
 	}
 	for section, deltas := range map[string]map[string]string{"try": t.Try, "confirm": t.Confirm} {
 		for name, source := range deltas {
-			check(c.checkIntegerColumn(section, name))
+			listed(c.counter(section, name))
 			add(source, section, name)
 		}
 	}
 	for name, source := range t.Require {
-		check(c.checkTextColumn("require", name))
+		listed(c.descriptive("require", name))
 		add(source, "require", name)
 	}
 	for name, sources := range t.Replace {
-		check(c.checkReplaceable(name))
+		listed(c.replaceable("replace", name))
 		check(checkKeys("replace."+name, sources, []string{"from", "to"}))
 		for side, source := range sources {
 			add(source, "replace", name, side)
@@ -131,6 +137,9 @@ func (t *template) evaluate(payload map[string]any) (map[string]any, error) {
 	result, variables := map[string]any{}, map[string]any{"payload": payload}
 	for _, e := range t.expressions {
 		value, _, err := e.program.Eval(variables)
+		if err != nil && strings.Contains(err.Error(), "no such overload") {
+			return nil, fmt.Errorf("%s: %w; a field has another type than the expression needs, and a decimal amount needs decimal(payload.FIELD)", e.key, err)
+		}
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", e.key, err)
 		}
@@ -143,10 +152,34 @@ func (t *template) evaluate(payload map[string]any) (map[string]any, error) {
 			}
 			parent = child
 		}
-		parent[e.path[len(e.path)-1]] = value.Value()
+		parent[e.path[len(e.path)-1]] = nativeOf(value)
 		if reason, _ := result["refuse"].(string); reason != "" {
 			break
 		}
 	}
 	return result, nil
+}
+
+// nativeOf returns a value as JSON would decode it.
+func nativeOf(value ref.Val) any {
+	switch value := value.(type) {
+	case types.Null:
+		return nil
+	case types.Timestamp:
+		return value.Format(time.RFC3339Nano)
+	case traits.Mapper:
+		object := map[string]any{}
+		for names := value.Iterator(); names.HasNext() == types.True; {
+			name := names.Next()
+			object[fmt.Sprint(name.Value())] = nativeOf(value.Get(name))
+		}
+		return object
+	case traits.Lister:
+		list := []any{}
+		for elements := value.Iterator(); elements.HasNext() == types.True; {
+			list = append(list, nativeOf(elements.Next()))
+		}
+		return list
+	}
+	return value.Value()
 }

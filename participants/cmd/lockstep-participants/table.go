@@ -1,0 +1,129 @@
+package main
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+
+	"github.com/lockstep-tx/lockstep/participants/internal/sidecar"
+	"github.com/lockstep-tx/lockstep/participants/sqldb"
+)
+
+type tableCmd struct {
+	Draft tableDraftCmd `cmd:"" help:"Print a draft of the sidecar's file for an existing table."`
+	Check tableCheckCmd `cmd:"" help:"Check the sidecar's file against the table, its rows and the open holds. Changes nothing. Exits with 1 if it finds an error or an obstacle."`
+	Guard tableGuardCmd `cmd:"" help:"Install or update the triggers that reject direct changes to the listed columns."`
+}
+
+type tableDatabase struct {
+	DB string `name:"db" help:"One region's database: postgres://USER:PASSWORD@HOST:PORT/NAME, mysql://…, or sqlite:FILE." required:"" env:"LOCKSTEP_PARTICIPANTS_DB"`
+}
+
+func (f tableDatabase) use(ctx context.Context, work func(*sql.DB, sqldb.Dialect) error) error {
+	if path, isSQLite := strings.CutPrefix(f.DB, "sqlite:"); isSQLite { // Opening it would create it.
+		if _, err := os.Stat(path); err != nil {
+			return fmt.Errorf("--db: %w", err)
+		}
+	}
+	db, dialect, err := sqldb.Open(ctx, f.DB)
+	if err != nil {
+		return fmt.Errorf("--db: %w", err)
+	}
+	return errors.Join(work(db, dialect), db.Close())
+}
+
+type tableFile struct {
+	Config   string        `help:"The sidecar's YAML file." required:"" placeholder:"FILE"`
+	Database tableDatabase `embed:""`
+}
+
+func (f tableFile) use(ctx context.Context, work func(*sidecar.Config, *sql.DB, sqldb.Dialect) error) error {
+	config, err := sidecar.Load(f.Config)
+	if err != nil {
+		return fmt.Errorf("--config: %w", err)
+	}
+	return f.Database.use(ctx, func(db *sql.DB, d sqldb.Dialect) error { return work(config, db, d) })
+}
+
+type tableDraftCmd struct {
+	Database tableDatabase `embed:""`
+	Table    string        `help:"The table, as NAME or SCHEMA.NAME." required:""`
+	Counters []string      `help:"The columns to which branches add, with the balance first. By default they are guessed." placeholder:"COLUMN"`
+}
+
+// Run prints the draft.
+func (c *tableDraftCmd) Run(ctx context.Context, out io.Writer) error {
+	return c.Database.use(ctx, func(db *sql.DB, d sqldb.Dialect) error {
+		text, err := sidecar.Draft(ctx, db, d, c.Table, c.Counters)
+		if err == nil {
+			_, err = out.Write(text)
+		}
+		return err
+	})
+}
+
+type tableCheckCmd struct {
+	File tableFile `embed:""`
+}
+
+// Run prints one line for each finding.
+func (c *tableCheckCmd) Run(ctx context.Context, out io.Writer) error {
+	return c.File.use(ctx, func(config *sidecar.Config, db *sql.DB, d sqldb.Dialect) error {
+		findings, err := sidecar.Check(ctx, config, db, d)
+		if err != nil {
+			return err
+		}
+		for _, f := range findings {
+			if _, err := fmt.Fprintf(out, "%s: %s\n", f.Severity, f.Text); err != nil {
+				return err
+			}
+		}
+		if len(findings.AtLeast(sidecar.Obstacle)) > 0 {
+			return fmt.Errorf("%s does not fit table %q; nothing was changed", c.File.Config, config.Table)
+		}
+		_, err = fmt.Fprintf(out, "%s fits table %q, its rows and its open holds in this database\n", c.File.Config, config.Table)
+		return err
+	})
+}
+
+type tableGuardCmd struct {
+	File   tableFile `embed:""`
+	Remove bool      `help:"Remove the guard, as a migration of a listed column requires."`
+	Print  bool      `help:"Print the statements that this database needs, one on each line, instead of running them."`
+}
+
+// Run reads the triggers again before it reports success.
+func (c *tableGuardCmd) Run(ctx context.Context, out io.Writer) error {
+	return c.File.use(ctx, func(config *sidecar.Config, db *sql.DB, d sqldb.Dialect) error {
+		statements, err := sidecar.GuardStatements(ctx, config, db, d, c.Remove)
+		if err != nil {
+			return err
+		}
+		for _, statement := range statements {
+			if c.Print {
+				_, err = fmt.Fprintln(out, statement+";")
+			} else {
+				_, err = db.ExecContext(ctx, statement)
+			}
+			if err != nil {
+				return fmt.Errorf("%.60s…: %w; the command is safe to repeat", statement, err)
+			}
+		}
+		if c.Print {
+			return nil
+		}
+		if left, err := sidecar.GuardStatements(ctx, config, db, d, c.Remove); err != nil || len(left) > 0 {
+			return errors.Join(errors.New("the triggers could not be verified; repeat the command"), err)
+		}
+		result := "is guarded"
+		if c.Remove {
+			result = "has no guard"
+		}
+		_, err = fmt.Fprintf(out, "table %q %s in this database\n", config.Table, result)
+		return err
+	})
+}

@@ -1,0 +1,185 @@
+package sidecar
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"database/sql"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"strings"
+
+	"github.com/lockstep-tx/lockstep/participants/barrier"
+	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
+	"github.com/lockstep-tx/lockstep/participants/internal/catalog"
+	"github.com/lockstep-tx/lockstep/participants/replicated"
+)
+
+// This file checks and writes the history tables.
+
+// historyKey has the columns that every history table has besides its own. The first two identify a row.
+var historyKey = []string{"gid", "branch_id", "account"}
+
+type historyTable struct {
+	sql *catalog.Table
+	// fields include those of historyKey, by name.
+	fields map[string]*field
+	// isRestricted means that some values do not fit, so each try checks its own.
+	isRestricted bool
+	// skipExisting ends the insert. It skips only the branch's own row.
+	skipExisting string
+}
+
+func (l *layout) findHistoryColumns(name string, t *catalog.Table) *historyTable {
+	h := &historyTable{sql: t, fields: map[string]*field{}}
+	for _, own := range slices.Concat(historyKey, slices.Sorted(maps.Keys(l.History[name]))) {
+		kind := cmp.Or(l.History[name][own], textType)
+		if kind != textType {
+			kind = numberType
+		}
+		h.fields[own] = l.findField(t, column{Type: kind}.named(own))
+	}
+	return h
+}
+
+func (l *layout) checkHistoryTable(h *historyTable) {
+	name := h.sql.Name
+	written := map[string]*field{}
+	for _, own := range slices.Sorted(maps.Keys(h.fields)) {
+		f := h.fields[own]
+		written[f.sql.Name] = f
+		l.checkHistoryColumn(h, f)
+	}
+	isWritten := func(column string) bool { return written[column] != nil }
+	for _, c := range h.sql.Columns {
+		if !isWritten(c.Name) && needsValue(c) {
+			l.findings.add(Refusal, "column %q of the history table %q is NOT NULL without a default, so every confirm would fail; list it, or give it a default in the database", c.Name, name)
+		}
+	}
+	for _, check := range h.sql.Checks {
+		if len(check.Columns) == 1 && isWritten(check.Columns[0]) {
+			f := written[check.Columns[0]]
+			f.checks = append(f.checks, check)
+			h.isRestricted = true
+		} else if slices.ContainsFunc(check.Columns, isWritten) {
+			l.refuseUnlessAllowed(check.Name, "the constraint %q of the history table %q could reject a confirm; drop it", check.Name, name)
+		}
+	}
+	for _, key := range h.sql.ForeignKeys {
+		isToAccount := key.Parent == l.sql.SQL() && slices.Equal(key.Columns, []string{h.fields["account"].sql.Name})
+		if !isToAccount && slices.ContainsFunc(key.Columns, isWritten) {
+			l.refuseUnlessAllowed(key.Name, "the foreign key %q of the history table %q could reject a confirm; drop it", key.Name, name)
+		}
+	}
+	l.checkHistoryIndexes(h, isWritten)
+}
+
+func (l *layout) checkHistoryColumn(h *historyTable, f *field) {
+	c, longest := f.sql, maxTextBytes
+	if slices.Contains(historyKey, f.name) {
+		longest = maxAccountBytes
+	}
+	switch holdsID := f.name == "account" && len(l.key) == 1 && c.Class == l.key[0].sql.Class && c.Most >= l.key[0].sql.Most; {
+	case f.Type == textType && c.Class != catalog.Text && !holdsID:
+		l.findings.add(Refusal, "column %q of %q has the type %s; it must be text", c.Name, h.sql.Name, c.Type)
+	case f.Type == textType && c.Class == catalog.Text && c.Size > 0 && c.Size < longest:
+		l.findings.add(Obstacle, "column %q of %q has the type %s, so a try with a longer value is refused; widen it to %d characters", c.Name, h.sql.Name, c.Type, longest)
+		h.isRestricted = true
+	case c.Labels != nil, f.Type == numberType && c.Least != math.MinInt64:
+		h.isRestricted = true
+	}
+	if f.name == "gid" && c.IgnoresCase {
+		l.findings.add(Warning, "column gid of %q ignores case, so two gids that differ only in case share one row; give it a binary collation", h.sql.Name)
+	}
+	if c.Charset != "" {
+		f.checks = append(f.checks, f.charsetCheck())
+		h.isRestricted = true
+	}
+}
+
+func (l *layout) checkHistoryIndexes(h *historyTable, isWritten func(string) bool) {
+	identity := []string{h.fields["gid"].sql.Name, h.fields["branch_id"].sql.Name}
+	isGenerated := func(name string) bool {
+		c := h.sql.Column(name)
+		return !isWritten(name) && (c.Serial || !c.Default.Valid && !c.Computed && c.Class != catalog.Timestamp && c.Class != catalog.Date)
+	}
+	for _, index := range h.sql.Uniques {
+		if !catalog.HasAll(index.Columns, identity) && (index.Partial || !slices.ContainsFunc(index.Columns, isGenerated)) {
+			l.refuseUnlessAllowed(index.Name, "the unique index %q of the history table %q could reject a confirm; drop it, or add gid and branch_id to it", index.Name, h.sql.Name)
+		}
+	}
+	switch isKeyed := h.sql.IsUnique(identity); {
+	case h.sql.Dialect == barrier.MySQL: // A conflict with another branch's row makes the subquery fail the statement.
+		h.skipExisting = " ON DUPLICATE KEY UPDATE gid = IF(gid = VALUES(gid) AND branch_id = VALUES(branch_id), gid, (SELECT gid UNION ALL SELECT gid))"
+	case isKeyed && !h.sql.IsUnique(identity[:1]):
+		h.skipExisting = " ON CONFLICT (gid, branch_id) DO NOTHING"
+	default:
+		h.skipExisting = " ON CONFLICT DO NOTHING"
+	}
+	if !h.sql.IsUnique(identity) {
+		l.findings.add(Obstacle, "the history table %q has no unique index on (gid, branch_id), so a repair could repeat a row; add one", h.sql.Name)
+	}
+}
+
+func (l *layout) restrictsHistory() bool {
+	for _, h := range l.history {
+		if h.isRestricted {
+			return true
+		}
+	}
+	return false
+}
+
+// historyRow returns the columns of a row, and their values.
+func historyRow(k barrier.BranchKey, account string, row fields) (columns []string, values []any) {
+	values = []any{k.Gid, k.Branch, account}
+	for _, name := range row.names() {
+		if text, isText := row.Texts[name]; isText {
+			values = append(values, text)
+		} else {
+			values = append(values, row.Numbers[name])
+		}
+	}
+	return slices.Concat(historyKey, row.names()), values
+}
+
+// admitHistory takes a plan whose tables and columns the file lists.
+func (l *layout) admitHistory(ctx context.Context, tx *sql.Tx, k barrier.BranchKey, p plan) error {
+	for name, row := range p.Append {
+		columns, values := historyRow(k, p.Account, row)
+		for i, own := range columns {
+			if err := l.requireStorable(ctx, tx, l.history[name].fields[own], fmt.Sprint(values[i])); err != nil {
+				return fmt.Errorf("history table %s: %w", name, err)
+			}
+		}
+	}
+	return nil
+}
+
+// appendHistory writes the columns that a plan has, also to a table that the file no longer lists.
+func (l *layout) appendHistory(ctx context.Context, tx *sql.Tx, b replicated.PostedBranch) error {
+	if !bytes.Contains(b.Payload, []byte(`"append":`)) { // The SDK has encoded it, so there is no other spelling.
+		return nil
+	}
+	var p payload
+	if err := json.Unmarshal(b.Payload, &p); err != nil {
+		return fmt.Errorf("decode the plan of branch %s of %s: %w", b.Branch, b.Gid, err)
+	}
+	for _, name := range slices.Sorted(maps.Keys(p.Plan.Append)) {
+		columns, values := historyRow(b.BranchKey, b.Account, p.Plan.Append[name])
+		row := " (" + joinEach(columns, ", ", l.quote) + ") VALUES (?" + strings.Repeat(", ?", len(columns)-1) + ")"
+		var statement string
+		if h := l.history[name]; h != nil {
+			statement = l.dialect.Q("INSERT INTO " + h.sql.SQL() + row + h.skipExisting)
+		} else {
+			statement = l.dialect.InsertNew("INTO " + joinEach(strings.SplitN(name, ".", 2), ".", l.quote) + row)
+		}
+		if err := bulk.Exec(ctx, tx, statement, values...); err != nil {
+			return fmt.Errorf("append branch %s of %s to %s: %w", b.Branch, b.Gid, name, err)
+		}
+	}
+	return nil
+}

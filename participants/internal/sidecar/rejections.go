@@ -1,0 +1,160 @@
+package sidecar
+
+import (
+	"context"
+	"database/sql"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/lockstep-tx/lockstep/participants/barrier"
+	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
+	"github.com/lockstep-tx/lockstep/participants/internal/catalog"
+	"github.com/lockstep-tx/lockstep/participants/internal/sqlformat"
+)
+
+// This file asks the database whether it would reject a value. A failed statement would end the transaction of a whole batch.
+
+// errRejected marks a value that this region's database does not take.
+const errRejected = barrier.Cause("rejected_value")
+
+// parent is a foreign key whose columns are all listed.
+type parent struct {
+	*catalog.ForeignKey
+	fields []*field
+	// query selects the parent's row.
+	query string
+}
+
+func (l *layout) findParents(ctx context.Context, db *sql.DB) error {
+	for _, key := range l.sql.ForeignKeys {
+		p := parent{ForeignKey: key}
+		var conditions []string
+		for i, name := range key.Columns {
+			if f := l.fieldNamed(name); f != nil {
+				p.fields = append(p.fields, f)
+				conditions = append(conditions, catalog.Quote(l.sql.Dialect, key.ParentColumns[i])+" = "+f.placeholder)
+			}
+		}
+		if len(p.fields) == 0 {
+			continue
+		}
+		_, err := hasRow(ctx, barrier.Reading(db), "SELECT 1 FROM "+key.Parent+" WHERE 1 = 0")
+		if err != nil && !sqlformat.IsDenied(err) && !sqlformat.IsMissingTable(err) {
+			return fmt.Errorf("read the parent table %s: %w", key.Parent, err)
+		}
+		canAsk := err == nil && len(p.fields) == len(key.Columns)
+		if canAsk {
+			p.query = l.dialect.Q("SELECT 1 FROM " + key.Parent + " WHERE " + strings.Join(conditions, " AND "))
+			l.parents = append(l.parents, p)
+		} else if err != nil {
+			l.findings.add(Warning, "the sidecar cannot look for missing parents: %v; grant SELECT on %s", err, key.Parent)
+		}
+		if !canAsk || len(p.fields) > 1 || p.fields[0].isCounter() {
+			l.requireFixed("foreign key", key.Name, key.Columns)
+		}
+		if key.Parent != l.sql.SQL() {
+			l.findings.add(Warning, "%q refers to %s, which this sidecar does not replicate; create each parent row in every region first, and restore that table in a region that has lost its disks", key.Columns, key.Parent)
+		}
+	}
+	return nil
+}
+
+func hasRow(ctx context.Context, q bulk.Querier, query string, args ...any) (found bool, _ error) {
+	err := bulk.EachRow(ctx, q, query, args, func(*sql.Rows) error {
+		found = true
+		return nil
+	})
+	return found, err
+}
+
+// require takes an argument for each column of the foreign key.
+func (p parent) require(ctx context.Context, tx *sql.Tx, args ...any) error {
+	if slices.Contains(args, nil) {
+		return nil
+	}
+	if found, err := hasRow(ctx, tx, p.query, args...); err != nil || found {
+		return err
+	}
+	return fmt.Errorf("%w: the foreign key on %s has no parent in this region; insert the row of %s with %s = %s",
+		errRejected, strings.Join(p.Columns, ", "), p.Parent, strings.Join(p.ParentColumns, ", "), joinEach(args, ", ", describeValue))
+}
+
+// requireParents takes the arguments of a new row by their columns.
+func (l *layout) requireParents(ctx context.Context, tx *sql.Tx, row map[*field]any) error {
+	for _, p := range l.parents {
+		var args []any
+		isOwnParent := p.Parent == l.sql.SQL()
+		for i, f := range p.fields {
+			args = append(args, row[f])
+			isOwnParent = isOwnParent && row[f] == row[l.fieldNamed(p.ParentColumns[i])]
+		}
+		if isOwnParent {
+			continue
+		}
+		if err := p.require(ctx, tx, args...); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// requireStorable returns errRejected if a descriptive column cannot be changed to a value.
+func (l *layout) requireStorable(ctx context.Context, tx *sql.Tx, f *field, value string) error {
+	if err := f.fitError(value); err != nil {
+		return fmt.Errorf("%w: %w", errRejected, err)
+	}
+	for _, check := range f.checks {
+		query := "SELECT 1 FROM (SELECT " + f.typedPlaceholder() + " AS " + f.quoted + ") AS " + catalog.Quote(f.dialect, l.sql.Name) + " WHERE NOT (" + check.Expression + "\n)"
+		if isBroken, err := hasRow(ctx, tx, query, f.argument(value)); err != nil {
+			return fmt.Errorf("evaluate the constraint %q: %w", check.Name, err)
+		} else if isBroken {
+			return fmt.Errorf("%w: the constraint %q does not admit %.80q in %s", errRejected, check.Name, f.plain(value), f.name)
+		}
+	}
+	for _, p := range l.parents {
+		if slices.Equal(p.fields, []*field{f}) {
+			if err := p.require(ctx, tx, f.argument(value)); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// typedPlaceholder makes an argument compare as the column does.
+func (f *field) typedPlaceholder() string {
+	switch {
+	case f.dialect == barrier.PostgreSQL:
+		return "CAST($1 AS " + f.sql.Type + ")"
+	case f.Type == numberType:
+		return "CAST(? AS DECIMAL(65, 30))"
+	case f.dialect == barrier.MySQL && f.sql.Class == catalog.Text && !f.sql.IgnoresCase:
+		return "CONVERT(? USING utf8mb4) COLLATE utf8mb4_bin"
+	}
+	return f.placeholder
+}
+
+// Admit implements projection.Rows.
+func (t *table) Admit(ctx context.Context, tx *sql.Tx, k barrier.BranchKey, encoded string) error {
+	l := t.layout.Load()
+	if !strings.Contains(encoded, `"replace":`) && !l.restrictsHistory() { // The SDK has encoded it, so there is no other spelling.
+		return nil
+	}
+	var p payload
+	if err := json.Unmarshal([]byte(encoded), &p); err != nil {
+		return fmt.Errorf("decode the plan of branch %s of %s: %w", k.Branch, k.Gid, err)
+	}
+	err := l.admitHistory(ctx, tx, k, p.Plan)
+	for key, r := range p.Plan.Replace {
+		if f := l.fieldOf[key]; f != nil && err == nil {
+			err = l.requireStorable(ctx, tx, f, r.To)
+		}
+	}
+	if errors.Is(err, errRejected) {
+		return fmt.Errorf("%w: %w", barrier.ErrRefused, err)
+	}
+	return err
+}
