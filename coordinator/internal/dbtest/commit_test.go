@@ -8,6 +8,7 @@ import (
 	"io"
 	"net/http"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -52,6 +53,15 @@ func TestSupportedSQLServersCommit(t *testing.T) {
 			lockstep, _ := programs(t)
 			run(t, 0, lockstep, "drift", "verify", "--context", p.regionsFile)
 		})
+	}
+}
+
+// The sidecar reads each server's catalog, and MySQL's differs from MariaDB's.
+func TestSupportedSQLServersPassTheSidecarsTests(t *testing.T) {
+	tests := exec.CommandContext(t.Context(), "go", "test", "-vet=off", "-count=1", "-tags=servers", "-run=./^(MySQL|PostgreSQL)$", "../../../participants/internal/sidecar")
+	tests.Env = append(os.Environ(), "LOCKSTEP_TEST_POSTGRES_URL="+startPostgres(t).create("tables"), "LOCKSTEP_TEST_MYSQL_URL="+startMySQL(t).create("shapes"))
+	if out, err := tests.CombinedOutput(); err != nil {
+		t.Fatalf("%v\n%s", err, out)
 	}
 }
 

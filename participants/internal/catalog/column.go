@@ -43,9 +43,9 @@ type Column struct {
 	// Labels are the values of an enum.
 	Labels []string
 	// Padded means that trailing spaces are not kept as they were written.
-	Padded, IgnoresCase bool
-	// Charset is set if it lacks some characters.
-	Charset string
+	Padded bool
+	// Collation and Charset are MySQL's. Charset is set only if it lacks some characters.
+	Collation, Charset string
 
 	NotNull, HasDefault bool
 	// Default is valid if it is a constant.
@@ -66,6 +66,9 @@ var (
 		"binary": Binary, "varbinary": Binary, "tinyblob": Binary, "blob": Binary, "mediumblob": Binary, "longblob": Binary, "bytea": Binary,
 	}
 )
+
+// IgnoresCase reports whether the collation does.
+func (c *Column) IgnoresCase() bool { return strings.HasSuffix(c.Collation, "_ci") }
 
 // classify derives the class and the limits from Type.
 func (c *Column) classify(d barrier.Dialect) {

@@ -66,10 +66,10 @@ func (r *reader) readMySQL(ctx context.Context) {
 	const own = " WHERE table_schema = ? AND table_name = ?"
 	for _, from := range r.query(ctx, `SELECT column_name AS col, column_type AS kind, is_nullable = 'NO' AS not_null, column_default IS NOT NULL AS has_default, column_default AS initial,
 			extra LIKE '%auto_increment%' AS is_serial, generation_expression <> '' AS is_computed, extra LIKE '%on update%' AS is_stamped, character_set_name AS encoding,
-			collation_name LIKE '%ci' AS ignores_case FROM information_schema.columns`+own+" ORDER BY ordinal_position", r.Schema, r.Name) {
+			collation_name AS ordering FROM information_schema.columns`+own+" ORDER BY ordinal_position", r.Schema, r.Name) {
 		c := r.addColumn(from)
 		c.Stamped = from.is("is_stamped")
-		c.IgnoresCase = from.is("ignores_case")
+		c.Collation = from["ordering"]
 		if from["encoding"] != "utf8mb4" {
 			c.Charset = from["encoding"]
 		}

@@ -13,11 +13,8 @@ import (
 
 func (l *layout) checkConstraints() {
 	for _, f := range l.fields {
-		switch {
-		case f.isCounter() && f.key != lockKey:
+		if f.isCounter() && f.key != lockKey {
 			l.admitted = append(l.admitted, inequality{map[string]int64{f.key: 1}, -f.storable.least}, inequality{map[string]int64{f.key: -1}, f.storable.most})
-		case f.sql.Charset != "":
-			f.checks = append(f.checks, f.charsetCheck())
 		}
 	}
 	for _, check := range l.checks() {
@@ -43,10 +40,6 @@ func (l *layout) checks() []catalog.Check {
 		}
 	}
 	return all
-}
-
-func (f *field) charsetCheck() catalog.Check {
-	return catalog.Check{Name: "CHARACTER SET " + f.sql.Charset, Expression: "HEX(CONVERT(CONVERT(" + f.quoted + " USING " + f.sql.Charset + ") USING utf8mb4)) = HEX(" + f.quoted + ")"}
 }
 
 // refuseUnlessAllowed reports a constraint that could reject a confirm.

@@ -187,6 +187,14 @@ func (f *field) argumentOf(s state) any {
 	return f.argument(f.text(s))
 }
 
+// storedValue is argumentOf for a row that was read. An unreadable value is in quotes.
+func (f *field) storedValue(row state) any {
+	if f.isUnreadable(row) {
+		return string(row.Texts[f.unreadableKey()])
+	}
+	return f.argumentOf(row)
+}
+
 // argument converts a descriptive value for the placeholder.
 func (f *field) argument(value string) any {
 	switch {

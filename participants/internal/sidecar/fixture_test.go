@@ -62,8 +62,7 @@ func must(t *testing.T, err error) {
 // site is a sidecar in one region. The application answers every request with the status and body in answer.
 type site struct {
 	*Sidecar
-	t        *testing.T
-	db       *sql.DB
+	database
 	handler  http.Handler
 	document routers.Router
 	answer   atomic.Pointer[string]
@@ -71,21 +70,56 @@ type site struct {
 	epoch int64
 }
 
-func openSite(t *testing.T, create testdb.Create, text string, statements ...string) (*site, error) {
+type database struct {
+	t       *testing.T
+	db      *sql.DB
+	dialect sqldb.Dialect
+	schema  string
+}
+
+func newDatabase(t *testing.T, create testdb.Create, statements ...string) database {
 	address, schema := create(t)
 	db, d, err := sqldb.Open(t.Context(), address)
 	must(t, err)
 	t.Cleanup(func() { must(t, db.Close()) })
 	must(t, barrier.MigrateSchema(t.Context(), db, d.Dialect, schema))
+	empty := database{t, db, d, schema}
+	empty.exec(statements...)
+	return empty
+}
+
+// portableTypes turns the tests' words into each database's types and quotes.
+var portableTypes = map[barrier.Dialect]*strings.Replacer{
+	barrier.PostgreSQL: strings.NewReplacer("SERIAL", "bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY", "MOMENT", "timestamptz", "WALLTIME", "timestamp(0)", "DOCUMENT", "jsonb", "GUID", "uuid", "BYTES", "bytea", " UNSIGNED", "", " TOUCHED", "", "«", `"`, "»", `"`),
+	barrier.MySQL:      strings.NewReplacer("SERIAL", "bigint AUTO_INCREMENT PRIMARY KEY", "MOMENT", "timestamp(6)", "WALLTIME", "datetime", "DOCUMENT", "json", "GUID", "char(36)", "BYTES", "blob", "TOUCHED", "ON UPDATE CURRENT_TIMESTAMP", "«", "`", "»", "`"),
+	barrier.SQLite:     strings.NewReplacer("SERIAL", "integer PRIMARY KEY", "MOMENT", "datetime", "WALLTIME", "datetime", "DOCUMENT", "json", "GUID", "char(36)", "BYTES", "blob", " TOUCHED", "", "«", `"`, "»", `"`),
+}
+
+func (d database) try(statement string) error {
+	_, err := d.db.ExecContext(d.t.Context(), portableTypes[d.dialect.Dialect].Replace(statement))
+	return err
+}
+
+func (d database) exec(statements ...string) {
+	d.t.Helper()
 	for _, statement := range statements {
-		_, err := db.ExecContext(t.Context(), statement)
-		must(t, err)
+		if err := d.try(statement); err != nil {
+			d.t.Fatalf("%s: %v", statement, err)
+		}
 	}
-	b, err := barrier.New(db, d.Dialect, barrier.Options{Schema: schema})
+}
+
+func openSite(t *testing.T, create testdb.Create, text string, statements ...string) (*site, error) {
+	return newDatabase(t, create, statements...).start(text, Options{CreateTables: len(statements) == 0})
+}
+
+func (d database) start(text string, o Options) (*site, error) {
+	t := d.t
+	b, err := barrier.New(d.db, d.dialect.Dialect, barrier.Options{Schema: d.schema})
 	must(t, err)
 	p := branch.New(b, branch.Options{Timeout: time.Minute})
 	t.Cleanup(p.Close)
-	s := &site{t: t, db: db, epoch: 1}
+	s := &site{database: d, epoch: 1}
 	s.deploy("503 it is starting")
 	app := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		status, body, _ := strings.Cut(*s.answer.Load(), " ")
@@ -97,7 +131,8 @@ func openSite(t *testing.T, create testdb.Create, text string, statements ...str
 	t.Cleanup(app.Close)
 	c, err := parse([]byte(text))
 	must(t, err)
-	if s.Sidecar, err = Open(t.Context(), c, p, Options{App: app.URL, CreateTables: len(statements) == 0, Log: slog.New(slog.DiscardHandler)}); err != nil {
+	o.App, o.Log = app.URL, slog.New(slog.DiscardHandler)
+	if s.Sidecar, err = Open(t.Context(), c, p, o); err != nil {
 		return nil, err
 	}
 	s.handler = s.Handler()
@@ -137,7 +172,7 @@ func (s *site) want(route, body string, status int, text string, headers ...stri
 	if w.Code != status || !strings.Contains(w.Body.String(), text) {
 		s.t.Fatalf("%s %s: %d %s, want %d with %q", route, body, w.Code, w.Body, status, text)
 	}
-	if strings.HasPrefix(path, "/accounts") || path == "/adoption" || path == "/balances" {
+	if strings.HasPrefix(path, "/accounts") || path == "/adoption" || path == "/ids" || path == "/balances" {
 		described, _, err := s.document.FindRoute(r)
 		must(s.t, err)
 		must(s.t, openapi3filter.ValidateResponse(s.t.Context(), (&openapi3filter.ResponseValidationInput{

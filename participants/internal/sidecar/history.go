@@ -88,15 +88,11 @@ func (l *layout) checkHistoryColumn(h *historyTable, f *field) {
 	case f.Type == textType && c.Class == catalog.Text && c.Size > 0 && c.Size < longest:
 		l.findings.add(Obstacle, "column %q of %q has the type %s, so a try with a longer value is refused; widen it to %d characters", c.Name, h.sql.Name, c.Type, longest)
 		h.isRestricted = true
-	case c.Labels != nil, f.Type == numberType && c.Least != math.MinInt64:
+	case c.Labels != nil, c.Charset != "", f.Type == numberType && c.Least != math.MinInt64:
 		h.isRestricted = true
 	}
-	if f.name == "gid" && c.IgnoresCase {
+	if f.name == "gid" && c.IgnoresCase() {
 		l.findings.add(Warning, "column gid of %q ignores case, so two gids that differ only in case share one row; give it a binary collation", h.sql.Name)
-	}
-	if c.Charset != "" {
-		f.checks = append(f.checks, f.charsetCheck())
-		h.isRestricted = true
 	}
 }
 

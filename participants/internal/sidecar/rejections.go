@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
@@ -106,7 +107,7 @@ func (l *layout) requireStorable(ctx context.Context, tx *sql.Tx, f *field, valu
 	if err := f.fitError(value); err != nil {
 		return fmt.Errorf("%w: %w", errRejected, err)
 	}
-	for _, check := range f.checks {
+	for _, check := range f.checksOf(value) {
 		query := "SELECT 1 FROM (SELECT " + f.typedPlaceholder() + " AS " + f.quoted + ") AS " + catalog.Quote(f.dialect, l.sql.Name) + " WHERE NOT (" + check.Expression + "\n)"
 		if isBroken, err := hasRow(ctx, tx, query, f.argument(value)); err != nil {
 			return fmt.Errorf("evaluate the constraint %q: %w", check.Name, err)
@@ -124,6 +125,15 @@ func (l *layout) requireStorable(ctx context.Context, tx *sql.Tx, f *field, valu
 	return nil
 }
 
+// checksOf adds a constraint for the character set, if the value may need more.
+func (f *field) checksOf(value string) []catalog.Check {
+	if isASCII := len(value) == utf8.RuneCountInString(value); isASCII || f.sql.Charset == "" {
+		return f.checks
+	}
+	survives := "HEX(CONVERT(CONVERT(" + f.quoted + " USING " + f.sql.Charset + ") USING utf8mb4)) = HEX(" + f.quoted + ")"
+	return append(slices.Clip(f.checks), catalog.Check{Name: "CHARACTER SET " + f.sql.Charset, Expression: survives})
+}
+
 // typedPlaceholder makes an argument compare as the column does.
 func (f *field) typedPlaceholder() string {
 	switch {
@@ -131,7 +141,11 @@ func (f *field) typedPlaceholder() string {
 		return "CAST($1 AS " + f.sql.Type + ")"
 	case f.Type == numberType:
 		return "CAST(? AS DECIMAL(65, 30))"
-	case f.dialect == barrier.MySQL && f.sql.Class == catalog.Text && !f.sql.IgnoresCase:
+	case f.sql.Collation != "" && f.sql.Charset == "":
+		return "CONVERT(? USING utf8mb4) COLLATE " + f.sql.Collation
+	case f.sql.IgnoresCase(): // The column's own character set would replace what it lacks.
+		return "CONVERT(? USING utf8mb4) COLLATE utf8mb4_general_ci"
+	case f.sql.Collation != "":
 		return "CONVERT(? USING utf8mb4) COLLATE utf8mb4_bin"
 	}
 	return f.placeholder

@@ -26,10 +26,7 @@ func createReplaced(d sqldb.Dialect) string {
 func (t *table) keepReplaced(ctx context.Context, tx *sql.Tx, l *layout, c change, replaced []*field) error {
 	const insert = "INSERT INTO lockstep_replaced (participant, account, id, replaced_ms, column_name, old_value) VALUES (?, ?, ?, ?, ?, ?)"
 	for _, f := range replaced {
-		old := f.argumentOf(*c.Before)
-		if f.isUnreadable(*c.Before) {
-			old = c.Before.Texts[f.unreadableKey()]
-		}
+		old := f.storedValue(*c.Before)
 		if old != nil {
 			old = fmt.Sprint(old)
 		}

@@ -36,3 +36,39 @@ func TestAQueuedWriteThatFailsPostsNothing(t *testing.T) {
 	s.call("g", "redeem", "confirm", redeeming(5), 500, "only_awards")
 	s.annHas(`"held":5,"points":95`)
 }
+
+func TestEachServersOwnTypesArrive(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		schema   []string
+		row      string
+		rejected []string
+	}{
+		"PostgreSQL": {[]string{"CREATE TYPE mood AS ENUM ('a', 'it''s')", "CREATE DOMAIN amount AS numeric(9,2) CHECK (VALUE >= -5)",
+			"CREATE TABLE cards (id uuid PRIMARY KEY, balance amount, mood mood, at timestamptz, tags int[], host inet, token bytea, rate real, doc json, twice numeric GENERATED ALWAYS AS (balance * 2) STORED)"},
+			`VALUES ('` + firstUUID + `', 1, 'a', '2030-01-01 10:00+05:30', '{1,2}', '192.0.2.1', '\x00ff', 0.1, '[]')`, []string{`"mood":"b"`, `"rate":1e50`, `"doc":"\u0000"`}},
+		"MySQL": {[]string{"CREATE TABLE cards (id binary(16) PRIMARY KEY, balance decimal(9,2) unsigned, mood enum('a', 'it''s'), at timestamp NULL, flag bit(1), token blob, rate float, name varchar(9) CHARACTER SET latin1, opens time)"},
+			"VALUES (UNHEX(REPLACE('" + firstUUID + "', '-', '')), 1, 'a', '2030-01-01 10:00', 1, x'00ff', 0.1, 'é', '09:00')", []string{`"mood":"b"`, `"at":"2300-01-01T00:00:00Z"`, `"name":"🙂"`, `"name":"0123456789"`}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			east, west := newDatabase(t, databases[name], append(c.schema, "INSERT INTO cards "+c.row)...), newDatabase(t, databases[name], c.schema...)
+			draft, err := Draft(t.Context(), east.db, east.dialect, "cards", nil)
+			must(t, err)
+			r := startRegions(t, string(draft), east, west)
+			r.west().guard(false)
+			r.adopt()
+			west.has("SELECT * FROM cards", east.query("SELECT * FROM cards"))
+			for _, edit := range c.rejected {
+				if w := r.east().send("PATCH /accounts/"+firstUUID, `{"row":{`+edit+`}}`); w.Code != 400 && w.Code != 409 {
+					t.Errorf("%s: %d %s", edit, w.Code, w.Body)
+				}
+			}
+			r.east().want("PATCH /accounts/"+firstUUID, `{"row":{"mood":"it's","rate":0.123456789,"at":"2031-01-01T00:00:00.9999999+02:00"}}`, 204, "")
+			credit := r.step("credit", firstUUID, 50).succeeds(r.east(), "try", "confirm")
+			r.commit("debit", firstUUID, 40)
+			credit.succeeds(r.west(), "apply")
+			r.have("SELECT balance, mood FROM cards", "11.00 it's")
+			r.agree()
+		})
+	}
+}

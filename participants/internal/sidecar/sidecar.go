@@ -85,6 +85,9 @@ func Open(ctx context.Context, c *Config, p *branch.Participant, o Options) (_ *
 	}
 	accounts := replicated.Table[state]{Name: c.Table, ReadAll: s.table.readAll, Projection: s.table, Posted: s.table.posted, Erase: c.erase}
 	accounts.Conserved, accounts.StrictTries = c.quantities(), true
+	if slices.ContainsFunc(c.columns, func(col *column) bool { return col.key != col.name }) {
+		accounts.Columns = s.table.differences
+	}
 	accounts.CheckEveryPosting = o.CheckEveryPosting
 	if s.accounts, err = replicated.New(ctx, p, accounts); err != nil {
 		return nil, err

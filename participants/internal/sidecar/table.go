@@ -68,6 +68,23 @@ func (l *layout) readRows(ctx context.Context, q bulk.Querier, ids []string) (ma
 	return found, nil
 }
 
+// differences is replicated.Table.Columns. It gives a drift finding the table's names and values, instead of keys and units.
+func (t *table) differences(ctx context.Context, tx *sql.Tx, id string, recorded state) (stored, expected map[string]any, _ error) {
+	l := t.layout.Load()
+	rows, err := l.readRows(ctx, tx, []string{id})
+	if err != nil {
+		return nil, nil, err
+	}
+	shown := l.show(recorded)
+	for _, f := range l.fields {
+		if f.isOwned(shown) && !f.matches(rows[id], shown) {
+			put(&stored, "row."+f.sql.Name, f.storedValue(rows[id]))
+			put(&expected, "row."+f.sql.Name, f.storedValue(shown))
+		}
+	}
+	return stored, expected, nil
+}
+
 func (l *layout) sharedIDError(id string) error {
 	return fmt.Errorf("several rows of %q have the id %q, so a change to one would overwrite the others; list all columns of the primary key under id, or remove the duplicates", l.Table, id)
 }
