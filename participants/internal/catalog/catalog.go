@@ -42,8 +42,10 @@ type Index struct {
 // Check is a CHECK constraint.
 type Check struct {
 	Name, Expression string
-	// Columns are those that the expression mentions.
+	// Columns are those that the expression mentions, and the sources of the computed ones.
 	Columns []string
+	// Unvalidated means that older rows may break it.
+	Unvalidated bool
 }
 
 // ForeignKey refers to a parent table, whose name is quoted.
@@ -117,7 +119,31 @@ func read(ctx context.Context, db *sql.DB, t *Table) (*Table, error) {
 	if r.err == nil && len(t.Columns) == 0 {
 		return nil, ErrNoTable
 	}
+	for _, index := range t.Uniques {
+		all := t.withSources(index.Columns)
+		index.Partial = index.Partial || len(all) > len(index.Columns)
+		index.Columns = all
+	}
+	for i := range t.Checks {
+		t.Checks[i].Columns = t.withSources(t.Checks[i].Columns)
+	}
 	return t, r.err
+}
+
+// withSources adds the columns from which some are computed.
+func (t *Table) withSources(names []string) []string {
+	for i := 0; i < len(names); i++ {
+		c := t.Column(names[i])
+		if c == nil || !c.Computed {
+			continue
+		}
+		for _, source := range t.mentioned(c.expression) {
+			if !slices.Contains(names, source) {
+				names = append(names, source)
+			}
+		}
+	}
+	return names
 }
 
 // reader fills a table in. After its first error, queries return no rows.
@@ -163,6 +189,7 @@ func (r *reader) addColumn(from row) *Column {
 	c := &Column{Name: from["col"], Type: from["kind"], NotNull: from.is("not_null"), Serial: from.is("is_serial"), Computed: from.is("is_computed")}
 	c.HasDefault = from.is("has_default") || c.Serial || c.Computed
 	c.Default = r.literal(from["initial"])
+	c.expression = from["initial"]
 	c.classify(r.Dialect)
 	r.Columns = append(r.Columns, c)
 	return c
@@ -205,6 +232,6 @@ func (r *reader) addTriggers(rows []row) {
 }
 
 // addCheck names a constraint without a name by its expression.
-func (r *reader) addCheck(name, expression string) {
-	r.Checks = append(r.Checks, Check{Name: cmp.Or(name, expression), Expression: expression, Columns: r.mentioned(expression)})
+func (r *reader) addCheck(name, expression string, isUnvalidated bool) {
+	r.Checks = append(r.Checks, Check{Name: cmp.Or(name, expression), Expression: expression, Columns: r.mentioned(expression), Unvalidated: isUnvalidated})
 }

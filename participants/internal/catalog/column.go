@@ -52,6 +52,8 @@ type Column struct {
 	Default sql.NullString
 	// The database numbers a Serial column, derives a Computed one from others, and sets a Stamped one at each update.
 	Serial, Computed, Stamped bool
+	// expression gives a Computed column its value.
+	expression string
 }
 
 var (

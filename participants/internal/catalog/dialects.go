@@ -40,15 +40,16 @@ func (r *reader) readPostgreSQL(ctx context.Context) {
 		FROM pg_constraint c CROSS JOIN generate_subscripts(c.conkey, 1) k JOIN pg_class p ON p.oid = c.confrelid JOIN pg_namespace n ON n.oid = p.relnamespace
 			JOIN pg_attribute a ON a.attrelid = c.conrelid AND a.attnum = c.conkey[k] JOIN pg_attribute b ON b.attrelid = c.confrelid AND b.attnum = c.confkey[k]
 		WHERE c.conrelid = $1::text::oid AND c.contype = 'f' AND c.conparentid = 0 ORDER BY c.conname, k`, id))
-	for _, check := range r.query(ctx, `SELECT conname::text AS name, pg_get_expr(conbin, conrelid) AS expression, '' AS col FROM pg_constraint WHERE conrelid = $1::text::oid AND contype = 'c'
-		UNION ALL SELECT c.conname::text, pg_get_expr(c.conbin, 0), a.attname::text FROM pg_constraint c JOIN pg_attribute a ON a.atttypid = c.contypid
+	for _, check := range r.query(ctx, `SELECT conname::text AS name, pg_get_expr(conbin, conrelid) AS expression, '' AS col, NOT convalidated AS is_unvalidated
+			FROM pg_constraint WHERE conrelid = $1::text::oid AND contype = 'c'
+		UNION ALL SELECT c.conname::text, pg_get_expr(c.conbin, 0), a.attname::text, false FROM pg_constraint c JOIN pg_attribute a ON a.atttypid = c.contypid
 		WHERE a.attrelid = $1::text::oid AND NOT a.attisdropped AND c.contype = 'c' ORDER BY 1`, id) {
 		r.addCheck(check["name"], tokenPatterns[r.Dialect].ReplaceAllStringFunc(check["expression"], func(token string) string {
 			if token == "VALUE" { // A domain's constraint names its column so.
 				return Quote(r.Dialect, check["col"])
 			}
 			return token
-		}))
+		}), check.is("is_unvalidated"))
 	}
 	r.addTriggers(r.query(ctx, "SELECT tgname::text AS name FROM pg_trigger WHERE tgrelid = $1::text::oid AND NOT tgisinternal", id))
 }
@@ -83,7 +84,7 @@ func (r *reader) readMySQL(ctx context.Context) {
 		FROM information_schema.key_column_usage`+own+" AND referenced_table_name IS NOT NULL ORDER BY constraint_name, ordinal_position", r.Schema, r.Name))
 	if isView := found[0]["storage"] == ""; !isView {
 		for _, created := range r.query(ctx, "SHOW CREATE TABLE "+r.SQL()) {
-			r.addChecksOf(created["Create Table"])
+			r.addExpressions(created["Create Table"])
 		}
 	}
 	r.addTriggers(r.query(ctx, "SELECT trigger_name AS name FROM information_schema.triggers WHERE event_object_schema = ? AND event_object_table = ?", r.Schema, r.Name))
@@ -105,6 +106,6 @@ func (r *reader) readSQLite(ctx context.Context) {
 		FROM pragma_index_list(?) l JOIN pragma_index_info(l.name) i WHERE l."unique" AND l.origin <> 'pk' ORDER BY l.name, i.seqno`, r.Name))
 	r.addForeignKeys(r.query(ctx, `SELECT k.id AS name, k."from" AS col, k."table" AS parent, COALESCE(k."to", (SELECT name FROM pragma_table_info(k."table") WHERE pk = k.seq + 1)) AS parent_col
 		FROM pragma_foreign_key_list(?) k ORDER BY k.id, k.seq`, r.Name))
-	r.addChecksOf(found[0]["sql"])
+	r.addExpressions(found[0]["sql"])
 	r.addTriggers(r.query(ctx, "SELECT name FROM sqlite_master WHERE type = 'trigger' AND tbl_name = ? COLLATE NOCASE", r.Name))
 }

@@ -118,18 +118,27 @@ func (t *Table) mentioned(expression string) (names []string) {
 	return names
 }
 
-// addChecksOf finds the constraints in a CREATE TABLE statement.
-func (r *reader) addChecksOf(statement string) {
+// addExpressions finds the constraints and the computed columns in a CREATE TABLE statement.
+func (r *reader) addExpressions(statement string) {
 	pattern := tokenPatterns[r.Dialect]
 	all, places := tokens(pattern.FindAllString(statement, -1)), pattern.FindAllStringIndex(statement, -1)
-	for i := range all {
-		if !all.is(i, "check") || !all.is(i+1, "(") {
+	var defined *Column
+	depth := 0
+	for i, token := range all {
+		if depth == 1 && all.is(i-1, "(", ",") {
+			defined = r.Column(unquote(token))
+		}
+		depth += nesting[token]
+		if !all.is(i+1, "(") {
 			continue
 		}
-		name := ""
-		if all.is(i-2, "constraint") {
-			name = unquote(all[i-1])
+		switch expression := statement[places[i+1][1]:places[all.closing(i+1)][0]]; {
+		case all.is(i, "as") && defined != nil:
+			defined.expression = expression
+		case all.is(i, "check") && all.is(i-2, "constraint"):
+			r.addCheck(unquote(all[i-1]), expression, false)
+		case all.is(i, "check"):
+			r.addCheck("", expression, false)
 		}
-		r.addCheck(name, statement[places[i+1][1]:places[all.closing(i+1)][0]])
 	}
 }

@@ -109,8 +109,11 @@ func (t *table) branch(name string) replicated.Branch[state, payload] {
 	}
 }
 
-func (c *Config) checkClosing(s state) error {
-	for _, col := range c.columns {
+func (l *layout) checkClosing(s state) error {
+	if l.closingError != nil {
+		return fmt.Errorf("%w: %w", errRejected, l.closingError)
+	}
+	for _, col := range l.columns {
 		switch n := s.Columns[col.key]; {
 		case col.Min != nil && n != 0:
 			return fmt.Errorf("%w: %s is %s", barrier.Cause("account_not_empty"), col.name, col.format(n))

@@ -53,6 +53,9 @@ func checkedLayout(ctx context.Context, c *Config, db *sql.DB, d sqldb.Dialect, 
 		l.findings.add(Refusal, "%v", l.sharedIDError(shared[0]))
 		return l, nil
 	}
+	if err := check.unvalidated(ctx); err != nil {
+		return nil, err
+	}
 	isInUse, err := l.hasAccounts(ctx, db)
 	switch {
 	case err != nil:
@@ -79,6 +82,21 @@ func (c dataCheck) sharedIDs(ctx context.Context) ([]string, error) {
 		return nil, nil
 	}
 	return c.selectIDs(ctx, c.db, " GROUP BY "+quotedList(c.key)+" HAVING count(*) > 1 LIMIT 1")
+}
+
+// unvalidated finds a row that predates a constraint. PostgreSQL rejects every update of it.
+func (c dataCheck) unvalidated(ctx context.Context) error {
+	for _, check := range c.sql.Checks {
+		if !check.Unvalidated {
+			continue
+		}
+		if isBroken, err := hasRow(ctx, c.db, "SELECT 1 FROM "+c.sql.SQL()+" WHERE NOT ("+check.Expression+") LIMIT 1"); err != nil {
+			return fmt.Errorf("evaluate the constraint %q: %w", check.Name, err)
+		} else if isBroken {
+			c.findings.add(Refusal, "a row breaks the NOT VALID constraint %q, which would reject each of its confirms; correct the rows, or drop the constraint", check.Name)
+		}
+	}
+	return nil
 }
 
 // rows finds the rows that an adoption could not take, and those that a drift scan would then report.

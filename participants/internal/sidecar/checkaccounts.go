@@ -82,6 +82,11 @@ func (a *accountCheck) compare(ctx context.Context, tx *sql.Tx, page recordPage)
 		if key := cmp.Or(a.unknownKeyOf(account.Current), a.unknownKeyOf(account.Opening)); key != "" {
 			a.unlisted[key] = cmp.Or(a.unlisted[key], account.ID)
 		}
+		for _, f := range a.fields {
+			if f.CopyOnly && needsValue(f.sql) && f.argumentOf(account.Current) == nil {
+				a.findings.add(Obstacle, "column %q was listed after rows were adopted, so a recovery could not insert those; give it a default in the database, or allow NULL", f.name)
+			}
+		}
 		row, exists := rows[account.ID]
 		if !exists && a.hasNewKey {
 			a.withoutRow = account.ID

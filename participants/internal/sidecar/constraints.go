@@ -49,6 +49,14 @@ func (l *layout) refuseUnlessAllowed(name, format string, args ...any) {
 	}
 }
 
+// checkKind is the one kind of constraint that can reject a NULL.
+const checkKind = "constraint"
+
+func (l *layout) forbidClosing(personal *field, cause error) {
+	l.closingError = fmt.Errorf("no account can be closed, because that erases the personal column %q, and %w", personal.name, cause)
+	l.findings.add(Obstacle, "%v; let the column be NULL", l.closingError)
+}
+
 // requireFixed is for a constraint that the sidecar cannot keep while its columns change.
 func (l *layout) requireFixed(kind, name string, columns []string) {
 	for _, sqlName := range columns {
@@ -58,8 +66,8 @@ func (l *layout) requireFixed(kind, name string, columns []string) {
 			l.refuseUnlessAllowed(name, "the %s %q could reject a confirm that changes %q; drop it, or let no plan or edit change that column", kind, name, f.name)
 		case f.isCounter():
 			f.fixedBy = name
-		case f.Personal && f.argument("") != nil:
-			l.findings.add(Obstacle, "the %s %q could reject the erasure of %q; make that column nullable", kind, name, f.name)
+		case f.Personal && (kind == checkKind || f.argument("") != nil):
+			l.forbidClosing(f, fmt.Errorf("the %s %q could reject that", kind, name))
 		}
 	}
 }
@@ -78,8 +86,6 @@ func (l *layout) judgeCheck(check catalog.Check) {
 	var counters []*field
 	for _, name := range check.Columns {
 		switch f := l.fieldNamed(name); {
-		case f == nil && l.sql.Column(name).Computed:
-			l.refuseUnlessAllowed(check.Name, "the constraint %q is on the computed column %q, so it could reject a confirm; state it on the listed columns instead", check.Name, name)
 		case f == nil:
 		case f.isCounter() && f.key != lockKey:
 			counters = append(counters, f)
@@ -95,12 +101,12 @@ func (l *layout) judgeCheck(check catalog.Check) {
 	switch {
 	case isUnderstood && missing < 0:
 		l.admitted = append(l.admitted, required...)
-	case !mayChange:
-		l.requireFixed("constraint", check.Name, check.Columns)
+	case !mayChange, slices.Contains(l.AllowConstraints, check.Name):
+		l.requireFixed(checkKind, check.Name, check.Columns)
 	default:
 		remedy := "drop it, or list all of its columns as counters and state it as their min and max"
 		if isUnderstood {
-			l.admitted = append(l.admitted, required...)
+			l.admitted = append(l.admitted, required...) // If it was added while the sidecar runs, the open holds must still end.
 			if col, side, text := l.boundFor(required[missing]); col != nil {
 				remedy = fmt.Sprintf("give column %q the bound %s: %s, or drop the constraint", col.name, side, text)
 			}
@@ -112,14 +118,15 @@ func (l *layout) judgeCheck(check catalog.Check) {
 // inequalitiesOf understands a constraint that compares sums of counters of one scale.
 func (l *layout) inequalitiesOf(check catalog.Check) (all []inequality, isUnderstood bool) {
 	parsed, isUnderstood := l.sql.Inequalities(check)
-	if !isUnderstood {
+	isOther := func(name string) bool { return l.fieldNamed(name) == nil || !l.fieldNamed(name).isCounter() }
+	if !isUnderstood || slices.ContainsFunc(check.Columns, isOther) {
 		return nil, false
 	}
 	for _, from := range parsed {
 		q, scale := inequality{signs: map[string]int64{}}, 0
 		for name, factor := range from.Factors {
 			f := l.fieldNamed(name)
-			if f == nil || !f.isCounter() || factor*factor != 1 || len(q.signs) > 0 && f.scale() != scale {
+			if factor*factor != 1 || len(q.signs) > 0 && f.scale() != scale {
 				return nil, false
 			}
 			q.signs[f.key] = factor

@@ -2,6 +2,7 @@ package sidecar
 
 import (
 	"cmp"
+	"database/sql"
 	"math/rand/v2"
 	"regexp"
 	"slices"
@@ -10,12 +11,14 @@ import (
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/internal/testdb"
+	"github.com/lockstep-tx/lockstep/participants/replicated"
+	"github.com/lockstep-tx/lockstep/participants/sqldb"
 )
 
 func TestTheCheckNamesEachObstacleAndItsRemedy(t *testing.T) {
 	const log = "gid varchar(128) NOT NULL, branch_id varchar(128) NOT NULL, account varchar(128), n bigint, "
 	const keyed = "PRIMARY KEY (gid, branch_id)"
-	text := cardFileWith("held: {min: 0}", "name: {type: text, editable: true}") + "history: {log: {n: integer}}\n"
+	text := cardFileWith("held: {min: 0}", "name: {type: text, editable: true}") + "ids: application\nhistory: {log: {n: integer}}\n"
 	onEachDatabase(t, func(t *testing.T, create testdb.Create) {
 		d := newDatabase(t, create, parentRows...)
 		for _, c := range []struct{ cards, log, want string }{
@@ -28,6 +31,9 @@ func TestTheCheckNamesEachObstacleAndItsRemedy(t *testing.T) {
 			{", CHECK (balance >= 0 AND NOT balance > 9)", keyed, "^error: .*could reject a confirm"},
 			{", CHECK (balance NOT BETWEEN 0 AND 9)", keyed, "^error: .*could reject a confirm"},
 			{", CHECK (name = 'a' OR held = 0)", keyed, `^error: .*changes "name"`},
+			{", CHECK (name IS NULL OR held IS NOT NULL)", keyed, `^error: .*changes "name"`},
+			{", CHECK (name IS NULL OR balance <= 0)", keyed, "^error: .*drop it, or list all"},
+			{", short varchar(9) GENERATED ALWAYS AS (substr(name, 1, 2)) STORED, UNIQUE (short)", keyed, `^error: the unique index .*changes "name"`},
 			{", UNIQUE (name)", keyed, `^error: the unique index .*changes "name"`},
 			{", FOREIGN KEY (balance) REFERENCES parents (id)", keyed, "^error: the foreign key"},
 			{", owner int NOT NULL", keyed, `^obstacle: column "owner" .*give it a default`},
@@ -131,5 +137,31 @@ func TestEditsReachAReplicaInAnyOrder(t *testing.T) {
 			r.west().hasNoDrift()
 		}
 		r.have("SELECT level FROM cards ORDER BY id", "3; 0")
+	})
+}
+
+func TestAConstraintThatIsAddedLaterStopsNoConfirm(t *testing.T) {
+	onEachDatabase(t, func(t *testing.T, create testdb.Create) {
+		text := cardFileWith("note: {type: text, replaceable: true}") + "  mark: {confirm: {balance: payload.amount}, replace: {note: {from: \"'a'\", to: \"'b'\"}}}\n"
+		r := adoptedRegions(t, create, text, "INSERT INTO cards VALUES (1, 100, 'a'), (2, 100, 'b')", cardTable)
+		east := r.east()
+		hold := r.step("mark", "1", 5).succeeds(east, "try")
+		east.exec("CREATE UNIQUE INDEX one_each ON cards (note)")
+		hold.succeeds(east, "confirm")
+		east.want("GET /accounts/1", "", 200, `"note":"b"`)
+		must(t, sqldb.InTx(t.Context(), east.db, func(tx *sql.Tx) error { // A recovery writes so.
+			return east.table.Write(t.Context(), tx, []change{{ID: "3", State: state{Texts: map[string]replicated.Value{"note": "a"}}}, {ID: "4"}})
+		}))
+		east.has("SELECT * FROM cards ORDER BY id", "1 105 a; 2 100 b; 4 0 ")
+	})
+}
+
+func TestAnAccountIsNotClosedWithoutItsErasure(t *testing.T) {
+	onEachDatabase(t, func(t *testing.T, create testdb.Create) {
+		for _, check := range []string{"mail IS NOT NULL", "mail IS NOT NULL OR phone IS NOT NULL"} {
+			r := adoptedRegions(t, create, cardFileWith("mail: {type: text, nullable: true, personal: true}"), "INSERT INTO cards VALUES (1, 0, 'a', NULL)",
+				"CREATE TABLE cards (id int PRIMARY KEY, balance int, mail text, phone text, CHECK ("+check+"))")
+			r.east().want("POST /accounts/1/close", "", 409, "personal column")
+		}
 	})
 }

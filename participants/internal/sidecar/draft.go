@@ -12,6 +12,7 @@ import (
 
 	"gopkg.in/yaml.v3"
 
+	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/internal/catalog"
 	"github.com/lockstep-tx/lockstep/participants/sqldb"
 )
@@ -19,8 +20,9 @@ import (
 // This file drafts the sidecar's file from an existing table.
 
 var (
-	referenceName = regexp.MustCompile(`(?i:(^|_)id$|^.id$)|[a-z]I[dD]$`)
+	referenceName = regexp.MustCompile(`(?i:(^|_)(id|status|state|kind|type)$|^.id$)|[a-z]I[dD]$`)
 	stampName     = regexp.MustCompile(`(?i)update|modif|changed`)
+	versionName   = regexp.MustCompile(`(?i)^(lock_?|row_?)?version$`)
 	balanceName   = regexp.MustCompile(`(?i)balance|money|qty|quantity|on_?hand|points`)
 )
 
@@ -44,7 +46,10 @@ func Draft(ctx context.Context, db *sql.DB, d sqldb.Dialect, name string, counte
 	if c.ID == nil {
 		return nil, fmt.Errorf("table %q has no primary key or unique index, so nothing identifies a row; add one", name)
 	}
-	if len(c.ID) == 1 && t.Column(c.ID[0]).Serial {
+	if err := findTicks(ctx, db, t); err != nil {
+		return nil, err
+	}
+	if len(c.ID) == 1 && looksGenerated(t.Column(c.ID[0])) {
 		c.IDs = idsBySidecar
 	}
 	if len(counters) == 0 {
@@ -59,6 +64,21 @@ func Draft(ctx context.Context, db *sql.DB, d sqldb.Dialect, name string, counte
 		return nil, err
 	}
 	return c.encodeDraft()
+}
+
+// findTicks treats as numbers the times that an ORM stores in SQLite as milliseconds.
+func findTicks(ctx context.Context, db *sql.DB, t *catalog.Table) error {
+	for _, c := range t.Columns {
+		if t.Dialect != barrier.SQLite || c.Class != catalog.Timestamp {
+			continue
+		}
+		if hasTicks, err := hasRow(ctx, db, "SELECT 1 FROM "+t.SQL()+" WHERE typeof("+catalog.Quote(t.Dialect, c.Name)+") IN ('integer', 'real') LIMIT 1"); err != nil {
+			return fmt.Errorf("look at the values of %q: %w", c.Name, err)
+		} else if hasTicks {
+			c.Class = catalog.Float
+		}
+	}
+	return nil
 }
 
 func draftKey(t *catalog.Table) (key []string) {
@@ -80,7 +100,7 @@ func guessCounters(ctx context.Context, db *sql.DB, t *catalog.Table) ([]string,
 	var balances, others []string
 	for _, c := range t.Columns {
 		isReference := referenceName.MatchString(c.Name) || slices.ContainsFunc(t.ForeignKeys, func(key *catalog.ForeignKey) bool { return slices.Contains(key.Columns, c.Name) })
-		if c.Class != catalog.Integer && c.Class != catalog.Decimal || isFlag(c) || c.Computed || isReference || isIndexed(t, c.Name) {
+		if c.Class != catalog.Integer && c.Class != catalog.Decimal || isFlag(c) || c.Computed || isReference || versionName.MatchString(c.Name) || isIndexed(t, c.Name) {
 			continue
 		}
 		switch hasNull, err := hasRow(ctx, db, "SELECT 1 FROM "+t.SQL()+" WHERE "+catalog.Quote(t.Dialect, c.Name)+" IS NULL LIMIT 1"); {
@@ -132,7 +152,7 @@ func draftDescriptive(t *catalog.Table, c *catalog.Column) column {
 		col.Type = booleanType
 	}
 	col.KeepNull = col.Type == textType && !c.NotNull
-	col.CopyOnly = c.Stamped || c.Class == catalog.Timestamp && stampName.MatchString(c.Name)
+	col.CopyOnly = c.Stamped || versionName.MatchString(c.Name) || strings.Contains(strings.ToLower(c.Type), "time") && stampName.MatchString(c.Name)
 	col.Editable = !isFixed && !col.CopyOnly
 	return col
 }

@@ -45,11 +45,9 @@ var fittingClasses = map[string][]catalog.Class{
 	uuidType: {catalog.UUID, catalog.Text, catalog.Binary}, jsonType: {catalog.JSON, catalog.Text},
 }
 
-const uuidBytes = 16
-
 // descriptiveType returns the type that carries a SQL column's values.
 func descriptiveType(c *catalog.Column) string {
-	if c.Class == catalog.Binary && c.Size == uuidBytes {
+	if strings.EqualFold(c.Type, "binary(16)") {
 		return uuidType
 	}
 	return cmp.Or(map[catalog.Class]string{
@@ -105,7 +103,8 @@ func (f *field) isSQLiteFloat() bool {
 func (f *field) typeError() error {
 	fitting, c := fittingClasses[f.Type], f.sql
 	isSQLiteText := f.dialect == barrier.SQLite && c.Class == catalog.Text && f.Type != integerType
-	switch fits := fitting == nil || slices.Contains(fitting, c.Class) || isSQLiteText; {
+	isSQLiteTicks := f.dialect == barrier.SQLite && c.Class == catalog.Timestamp && f.Type == numberType
+	switch fits := fitting == nil || slices.Contains(fitting, c.Class) || isSQLiteText || isSQLiteTicks; {
 	case !fits && f.isCounter() && c.Class == catalog.Decimal:
 		return fmt.Errorf("list it with type: decimal and scale: %d", draftScale(c))
 	case !fits && f.isCounter() && c.Class == catalog.Integer:
@@ -288,7 +287,7 @@ func holdsNumber(c *catalog.Column, text string) bool {
 	case c.Class == catalog.Integer:
 		n, err := strconv.ParseInt(text, 10, 64)
 		return err == nil && n >= c.Least && n <= c.Most
-	case c.Size > 0:
+	case c.Size > 0 && c.Class != catalog.Timestamp:
 		return len(whole) <= c.Size-c.Scale && len(fraction) <= c.Scale
 	}
 	return c.Class != catalog.Float || max(len(whole), len(fraction)) <= singleExponent

@@ -70,6 +70,7 @@ func (l *layout) checkHistoryTable(h *historyTable) {
 	}
 	for _, key := range h.sql.ForeignKeys {
 		isToAccount := key.Parent == l.sql.SQL() && slices.Equal(key.Columns, []string{h.fields["account"].sql.Name})
+		l.historyNeedsRow = l.historyNeedsRow || isToAccount
 		if !isToAccount && slices.ContainsFunc(key.Columns, isWritten) {
 			l.refuseUnlessAllowed(key.Name, "the foreign key %q of the history table %q could reject a confirm; drop it", key.Name, name)
 		}

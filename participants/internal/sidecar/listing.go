@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
@@ -25,10 +26,13 @@ type listing struct {
 	Branches []string            `json:"branches"`
 }
 
-func (l *layout) listing() listing {
+func (l *layout) listing(last *listing) listing {
 	now := listing{ID: l.key.names(), Columns: map[string][]string{}, Branches: l.servedBranches()}
 	for _, col := range l.columns {
 		now.Columns[col.key] = nil
+		if last != nil && !col.isStored() { // Until the column is dropped, a sidecar with the earlier file may start again.
+			now.Columns[col.key] = slices.DeleteFunc(last.Columns[col.key], func(name string) bool { return l.sql.Column(name) == nil })
+		}
 	}
 	for _, f := range l.fields {
 		if !f.CopyOnly {
@@ -55,7 +59,11 @@ func (l *layout) readListing(ctx context.Context, db *sql.DB) (last *listing, _ 
 }
 
 func (l *layout) writeListing(ctx context.Context, db *sql.DB) error {
-	text, err := json.Marshal(l.listing())
+	last, err := l.readListing(ctx, db)
+	if err != nil {
+		return err
+	}
+	text, err := json.Marshal(l.listing(last))
 	if err != nil {
 		return err
 	}

@@ -137,3 +137,14 @@ func TestColumnsAndBranchesChangeUnderTraffic(t *testing.T) {
 		f.agree()
 	})
 }
+
+func TestARemovalCanBeRolledBackAndALateCopyNeedsADefault(t *testing.T) {
+	const table = "CREATE TABLE cards (id int PRIMARY KEY, balance int, seen datetime NOT NULL)"
+	const rows = "INSERT INTO cards VALUES (1, 100, '2030-01-01 00:00:00')"
+	r := startRegions(t, cardFile, newDatabase(t, testdb.SQLite, table, rows), newDatabase(t, testdb.SQLite, table, rows))
+	r.adopt()
+	r.deploy(strings.Replace(cardFile, "{min: 0}", "{min: 0, stored: false}", 1))
+	r.commit("debit", "1", 1)
+	r.deploy(cardFile)
+	contains(t, r.east().findings(cardFileWith("seen: {type: timestamp, copy_only: true}")), `obstacle: column "seen" was listed after`)
+}

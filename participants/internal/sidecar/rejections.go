@@ -1,6 +1,7 @@
 package sidecar
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"encoding/json"
@@ -63,6 +64,41 @@ func (l *layout) findParents(ctx context.Context, db *sql.DB) error {
 	return nil
 }
 
+func (l *layout) checkErasures(ctx context.Context, db *sql.DB) error {
+	for _, f := range l.fields {
+		if !f.Personal {
+			continue
+		}
+		if err := l.requireStorable(ctx, barrier.Reading(db), f, ""); errors.Is(err, errRejected) {
+			l.forbidClosing(f, fmt.Errorf("the empty value is a %w", err))
+		} else if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// attempt runs a write. If the database rejects a value, it returns errRejected, and the transaction can continue.
+func (l *layout) attempt(ctx context.Context, tx *sql.Tx, statement string, args ...any) error {
+	savepoint := func(command string) (err error) {
+		if l.dialect.Dialect == barrier.PostgreSQL { // The others undo only the failed statement.
+			_, err = tx.ExecContext(ctx, command+" lockstep_row")
+		}
+		return err
+	}
+	if err := savepoint("SAVEPOINT"); err != nil {
+		return err
+	}
+	_, err := l.dialect.Change(ctx, tx, statement, args...)
+	switch {
+	case err == nil:
+		return savepoint("RELEASE")
+	case sqlformat.IsRejectedValue(err):
+		return cmp.Or(savepoint("ROLLBACK TO"), savepoint("RELEASE"), fmt.Errorf("%w: %w", errRejected, err))
+	}
+	return err
+}
+
 func hasRow(ctx context.Context, q bulk.Querier, query string, args ...any) (found bool, _ error) {
 	err := bulk.EachRow(ctx, q, query, args, func(*sql.Rows) error {
 		found = true
@@ -72,11 +108,11 @@ func hasRow(ctx context.Context, q bulk.Querier, query string, args ...any) (fou
 }
 
 // require takes an argument for each column of the foreign key.
-func (p parent) require(ctx context.Context, tx *sql.Tx, args ...any) error {
+func (p parent) require(ctx context.Context, q bulk.Querier, args ...any) error {
 	if slices.Contains(args, nil) {
 		return nil
 	}
-	if found, err := hasRow(ctx, tx, p.query, args...); err != nil || found {
+	if found, err := hasRow(ctx, q, p.query, args...); err != nil || found {
 		return err
 	}
 	return fmt.Errorf("%w: the foreign key on %s has no parent in this region; insert the row of %s with %s = %s",
@@ -103,13 +139,13 @@ func (l *layout) requireParents(ctx context.Context, tx *sql.Tx, row map[*field]
 }
 
 // requireStorable returns errRejected if a descriptive column cannot be changed to a value.
-func (l *layout) requireStorable(ctx context.Context, tx *sql.Tx, f *field, value string) error {
+func (l *layout) requireStorable(ctx context.Context, q bulk.Querier, f *field, value string) error {
 	if err := f.fitError(value); err != nil {
 		return fmt.Errorf("%w: %w", errRejected, err)
 	}
 	for _, check := range f.checksOf(value) {
 		query := "SELECT 1 FROM (SELECT " + f.typedPlaceholder() + " AS " + f.quoted + ") AS " + catalog.Quote(f.dialect, l.sql.Name) + " WHERE NOT (" + check.Expression + "\n)"
-		if isBroken, err := hasRow(ctx, tx, query, f.argument(value)); err != nil {
+		if isBroken, err := hasRow(ctx, q, query, f.argument(value)); err != nil {
 			return fmt.Errorf("evaluate the constraint %q: %w", check.Name, err)
 		} else if isBroken {
 			return fmt.Errorf("%w: the constraint %q does not admit %.80q in %s", errRejected, check.Name, f.plain(value), f.name)
@@ -117,7 +153,7 @@ func (l *layout) requireStorable(ctx context.Context, tx *sql.Tx, f *field, valu
 	}
 	for _, p := range l.parents {
 		if slices.Equal(p.fields, []*field{f}) {
-			if err := p.require(ctx, tx, f.argument(value)); err != nil {
+			if err := p.require(ctx, q, f.argument(value)); err != nil {
 				return err
 			}
 		}

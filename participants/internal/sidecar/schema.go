@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/lockstep-tx/lockstep/participants/internal/catalog"
 	"github.com/lockstep-tx/lockstep/participants/sqldb"
@@ -32,6 +33,10 @@ type layout struct {
 	// joinsReads means that all columns have types which sqlconn.Joined can read.
 	joinsReads bool
 	selectRows string
+	// historyNeedsRow means that a history table has a foreign key to the account's row.
+	historyNeedsRow bool
+	// closingError says why a personal column cannot be erased.
+	closingError error
 
 	findings Findings
 	// isUsable means that every column exists with a type that can hold it.
@@ -68,7 +73,7 @@ func readLayout(ctx context.Context, c *Config, db *sql.DB, d sqldb.Dialect) (_ 
 	for _, name := range slices.Sorted(maps.Keys(l.history)) {
 		l.checkHistoryTable(l.history[name])
 	}
-	return l, l.findParents(ctx, db)
+	return l, errors.Join(l.findParents(ctx, db), l.checkErasures(ctx, db))
 }
 
 // readTable returns nil if the table is missing.
@@ -162,9 +167,16 @@ func (l *layout) checkKey() {
 			l.findings.add(Obstacle, "the database generates %q, so rows that are created in two regions can get the same id; set ids: sidecar and take new ids from POST /ids, or set ids: application if you keep them apart yourself", f.name)
 		}
 	}
+	if only := l.key[0].sql; l.IDs == "" && len(l.key) == 1 && !only.Serial && looksGenerated(only) {
+		l.findings.add(Warning, "if your ORM numbers %q from a sequence, two regions get the same ids; then set ids: sidecar, and otherwise ids: application", only.Name)
+	}
 	if l.IDs == idsBySidecar && (len(l.key) > 1 || l.key[0].sql.Class != catalog.Integer) {
 		l.findings.add(Refusal, "ids: sidecar requires a key of one integer column; remove it, and use random ids such as UUIDs")
 	}
+}
+
+func looksGenerated(c *catalog.Column) bool {
+	return c.Class == catalog.Integer && (c.Serial || strings.EqualFold(c.Name, "id"))
 }
 
 // leftBehind returns the columns that are not replicated.
@@ -194,8 +206,6 @@ func (l *layout) checkColumns() {
 		switch {
 		case f.Adopt && needsValue(f.sql):
 			l.findings.add(Refusal, "column %q has adopt, so a row can arrive before its value; give it a default in the database, or allow NULL", f.name)
-		case f.Personal && f.fitError("") != nil:
-			l.findings.add(Obstacle, "column %q is personal, but closing an account cannot empty it; allow NULL in it", f.name)
 		case f.sql.Stamped && !f.CopyOnly:
 			l.findings.add(Warning, "the database sets %q at each update, which drift repair would revert; list it with copy_only: true", f.name)
 		case f.Type == textType && f.sql.Class != catalog.Text:

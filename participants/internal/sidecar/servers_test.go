@@ -72,3 +72,7 @@ func TestEachServersOwnTypesArrive(t *testing.T) {
 		})
 	}
 }
+
+func TestARowThatPredatesAConstraintIsFound(t *testing.T) {
+	newDatabase(t, databases["PostgreSQL"], cardTable, cardRows, "ALTER TABLE cards ADD CONSTRAINT late CHECK (note <> 'none') NOT VALID").refuses(cardFile, `NOT VALID constraint "late"`)
+}

@@ -30,6 +30,7 @@ func (t *table) Write(ctx context.Context, tx *sql.Tx, changes []change) error {
 			case unknown != "":
 				err = fmt.Errorf("column %q has a value, but %w", describeKey(unknown), errOtherFile)
 			case c.Before == nil:
+				c.Exact = c.Exact || l.historyNeedsRow
 				err = t.tolerate(c, l.insert(ctx, tx, c))
 			default:
 				err = t.update(ctx, tx, l, c)
@@ -83,13 +84,16 @@ func (l *layout) insert(ctx context.Context, tx *sql.Tx, c change) error {
 	if l.dialect.Dialect == barrier.PostgreSQL {
 		overriding = " OVERRIDING SYSTEM VALUE"
 	}
-	return bulk.Exec(ctx, tx, l.ownStatement("INSERT INTO "+l.sql.SQL()+" ("+quotedList(columns)+")"+overriding+" VALUES ("+placeholderList(columns)+")"), args...)
+	run := l.attempt
+	if c.Exact {
+		run = bulk.Exec
+	}
+	return run(ctx, tx, l.ownStatement("INSERT INTO "+l.sql.SQL()+" ("+quotedList(columns)+")"+overriding+" VALUES ("+placeholderList(columns)+")"), args...)
 }
 
 func (t *table) update(ctx context.Context, tx *sql.Tx, l *layout, c change) error {
 	shown := l.show(c.State)
 	var columns, replaced []*field
-	var args []any
 	for _, f := range l.fields {
 		differs := !f.matches(*c.Before, shown)
 		if !f.isOwned(shown) || f.isUnreadable(shown) || !differs && !f.sql.Stamped { // Naming a stamped column keeps its value.
@@ -104,24 +108,36 @@ func (t *table) update(ctx context.Context, tx *sql.Tx, l *layout, c change) err
 			}
 		}
 		columns = append(columns, f)
-		args = append(args, f.argumentOf(shown))
 		if isAdoption := !f.isAdopted(*c.Completed) && !f.hasDefault(*c.Before); differs && (c.Overwrites || isAdoption) {
 			replaced = append(replaced, f)
 		}
 	}
-	if len(columns) == 0 {
-		return nil
-	}
 	if err := t.keepReplaced(ctx, tx, l, c, replaced); err != nil {
 		return err
 	}
-	statement := l.ownStatement("UPDATE " + l.sql.SQL() + " SET " + joinEach(columns, ", ", (*field).equals) + " WHERE " + l.key.equals())
-	args = append(args, l.key.arguments(c.ID)...)
-	if l.hasUniqueKey {
-		return bulk.Exec(ctx, tx, statement, args...)
+	err := l.set(ctx, tx, c.ID, shown, columns)
+	if err == nil || t.tolerate(c, err) != nil {
+		return err
 	}
-	_, err := l.dialect.Change(ctx, tx, statement, args...) // It fails if a second row has got the id since the read.
-	return err
+	return l.set(ctx, tx, c.ID, shown, slices.DeleteFunc(columns, isDescriptive))
+}
+
+func isDescriptive(f *field) bool { return !f.isCounter() }
+
+func (l *layout) set(ctx context.Context, tx *sql.Tx, id string, shown state, columns []*field) error {
+	if len(columns) == 0 {
+		return nil
+	}
+	var args []any
+	for _, f := range columns {
+		args = append(args, f.argumentOf(shown))
+	}
+	run := bulk.Exec
+	if !l.hasUniqueKey || slices.ContainsFunc(columns, isDescriptive) { // It also fails if a second row has got the id since the read.
+		run = l.attempt
+	}
+	statement := l.ownStatement("UPDATE " + l.sql.SQL() + " SET " + joinEach(columns, ", ", (*field).equals) + " WHERE " + l.key.equals())
+	return run(ctx, tx, statement, append(args, l.key.arguments(id)...)...)
 }
 
 // posted is replicated.Table.Posted.
