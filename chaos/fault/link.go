@@ -1,6 +1,7 @@
 package fault
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -233,13 +234,15 @@ func (a *moved) slots() string {
 // handover is repeated: a tool that was interrupted, or undid what it did, is to be called again.
 func (a *moved) handover(ctx context.Context, from, to string) error {
 	end := time.Now().Add(a.e.wait(40 * time.Second))
+	var aborted error
 	for {
 		out, err := a.try(ctx, from, to)
 		if err == nil {
 			return nil
 		}
+		aborted = cmp.Or(aborted, abortIn(out))
 		if time.Now().After(end) || ctx.Err() != nil {
-			return errors.Join(fmt.Errorf("handover to %s: %s", to, out), err)
+			return errors.Join(aborted, fmt.Errorf("handover to %s: %s", to, out), err)
 		}
 		time.Sleep(500 * time.Millisecond)
 	}

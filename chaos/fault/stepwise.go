@@ -1,6 +1,7 @@
 package fault
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -40,17 +41,21 @@ func (e Env) stepwise(ctx context.Context, at *proc.Region, limit time.Duration,
 	defer cli.Close()
 	begin := append([]string{"region", act, "--context", at.File}, args...)
 	began := time.Now()
+	var aborted error
 	for end := began.Add(e.wait(limit)); ; time.Sleep(50 * time.Millisecond) {
 		// One that had written nothing has begun nothing, and there is nothing to resume.
 		for _, command := range [][]string{{"region", "resume", "--context", at.File}, begin} {
 			out, killed, err := e.killedAfter(ctx, cli, kills+1, command)
+			if act != "failover" {
+				aborted = cmp.Or(aborted, abortIn(out))
+			}
 			switch {
 			case killed:
 				kills++
 			case err == nil, kills > 0 && e.doneSince(ctx, at, began):
 				return kills, nil
 			case time.Now().After(end) || ctx.Err() != nil:
-				return kills, errors.Join(fmt.Errorf("region %s: %s", act, strings.TrimSpace(out)), ctx.Err())
+				return kills, errors.Join(aborted, fmt.Errorf("region %s: %s", act, strings.TrimSpace(out)), ctx.Err())
 			default:
 				continue
 			}

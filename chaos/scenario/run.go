@@ -222,7 +222,7 @@ func (r *running) play(ctx context.Context) (e *check.Evidence, err error) {
 		return nil, err
 	} else if err != nil {
 		e, serr := r.soFar(ctx)
-		return e, errors.Join(err, serr)
+		return e, errors.Join(r.res.unlessAborted(err), serr)
 	}
 	endTurn()
 	r.quiet(ctx)

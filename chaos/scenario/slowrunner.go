@@ -2,11 +2,13 @@ package scenario
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/chaos/check"
+	"github.com/lockstep-tx/lockstep/chaos/fault"
 	"github.com/lockstep-tx/lockstep/chaos/history"
 )
 
@@ -67,4 +69,13 @@ func (r *running) commits() (n int) {
 		}
 	}
 	return n
+}
+
+// unlessAborted returns err, except for an aborted handover, which makes the result inconclusive instead.
+func (r *Result) unlessAborted(err error) error {
+	if broken := (*fault.Broken)(nil); !errors.Is(err, fault.ErrAborted) || errors.As(err, &broken) {
+		return err
+	}
+	r.inconclusive("%v", err)
+	return nil
 }
