@@ -34,6 +34,8 @@ type DevConfig struct {
 	Topology string
 	// Survive runs the coordinators with --survive region, and gives each region a member of the arbiter.
 	Survive bool
+	// DB has the values of --db, one on each line: a server's URL, or [SERVICE.]REGION=URL for an existing database.
+	DB string
 }
 
 var devRegions = regionNames[:2]
@@ -41,6 +43,8 @@ var devRegions = regionNames[:2]
 type dev struct {
 	DevConfig
 	services []service
+	// sharedStart lets one region at a time create the tables of a shared database.
+	sharedStart sync.Mutex
 
 	// mu lets one request at a time lose or return a region.
 	mu      sync.Mutex
@@ -76,13 +80,12 @@ func (d *dev) run(ctx context.Context, c DevConfig) (err error) {
 	if err != nil {
 		return fmt.Errorf("another lockstep dev may be using %s: %w", c.Dir, err)
 	}
+	if err := d.chooseDatabases(ctx); err != nil {
+		return errors.Join(fmt.Errorf("--db: %w", err), control.Close())
+	}
 	defer func() {
 		err = errors.Join(err, d.stop())
-		if c.Keep || existed || err != nil {
-			d.say("The data and the logs are kept in %s.", c.Dir)
-		} else {
-			err = os.RemoveAll(d.Dir)
-		}
+		err = errors.Join(err, d.cleanUp(context.WithoutCancel(ctx), c.Keep || existed || err != nil))
 	}()
 	if err := d.start(ctx); err != nil {
 		return errors.Join(err, control.Close())
@@ -151,11 +154,29 @@ func (d *dev) start(ctx context.Context) (err error) {
 	if err := group.Wait(); err != nil || d.state.Lost != "" { // A registration needs every region.
 		return err
 	}
-	if err := d.register(ctx); err != nil || !d.state.Survive {
+	if err := d.register(ctx); err != nil {
+		return err
+	}
+	if err := d.adopt(ctx); err != nil || !d.state.Survive {
 		return err
 	}
 	_, err = d.awaitStatus(ctx, "the deployment is protected", isProtected)
 	return err
+}
+
+// adopt has the first region's services replicate the rows that their tables already have.
+func (d *dev) adopt(ctx context.Context) error {
+	for _, s := range d.services {
+		if s.Adopt == "" {
+			continue
+		}
+		answer, err := proc.Adopt(ctx, d.endpoint(devRegions[0], "service "+s.Name)+s.Adopt, startLimit)
+		if err != nil {
+			return fmt.Errorf("%s: %w", s.Name, err)
+		}
+		d.say("Adopted the rows of %s: %s", s.Name, answer)
+	}
+	return nil
 }
 
 func (d *dev) startRegion(ctx context.Context, name string) error {
@@ -193,35 +214,41 @@ func (d *dev) startRegion(ctx context.Context, name string) error {
 	return nil
 }
 
-// startService starts a service after its application, and waits until it listens.
+// startService starts a service after its migration and its application, and waits until it listens.
 func (d *dev) startService(ctx context.Context, region string, s service) error {
 	values := proc.Placeholders{
 		Listen: d.address(region, "service", s.Name), App: d.address(region, "application", s.Name), Coordinator: d.address(region, "grpc"),
-		DB: "sqlite:" + filepath.Join(d.Dir, region, s.Name+".db"), Dir: filepath.Join(d.Dir, region, "service-"+s.Name), Region: region, Participant: s.Name,
+		Dir: filepath.Join(d.Dir, region, "service-"+s.Name), Region: region, Participant: s.Name,
 	}
-	if s.Placement == "shared" {
-		values.DB = "sqlite:" + filepath.Join(d.Dir, s.Name+".db")
-	}
+	values.DB, values.BarrierSchema = d.database(s, region)
+	env, envErr := values.Environment(s.Env)
 	application, applicationErr := values.Expand(s.Application)
 	command, err := values.Expand(s.Command)
-	if err := errors.Join(applicationErr, err, os.MkdirAll(values.Dir, 0o700)); err != nil {
-		return fmt.Errorf("%s: lockstep dev gives each service a SQLite file: %w", s.Name, err)
+	if err := errors.Join(envErr, applicationErr, err, os.MkdirAll(values.Dir, 0o700)); err != nil {
+		return fmt.Errorf("%s: %w", s.Name, err)
+	}
+	if s.Placement == "shared" {
+		d.sharedStart.Lock()
+		defer d.sharedStart.Unlock()
+	}
+	if err := values.Migrate(ctx, s.Migrate, env, filepath.Dir(d.Lockstep), filepath.Join(d.Dir, region, s.Name+"-migrate.log")); err != nil {
+		return fmt.Errorf("%s: %w", s.Name, err)
 	}
 	if len(application) > 0 {
-		if err := d.launch(ctx, region, s.Name+"-application", application, accepts(values.App)); err != nil {
+		if err := d.launch(ctx, region, s.Name+"-application", application, accepts(values.App), env...); err != nil {
 			return err
 		}
 	}
-	return d.launch(ctx, region, s.Name+"-service", command, accepts(values.Listen))
+	return d.launch(ctx, region, s.Name+"-service", command, accepts(values.Listen), env...)
 }
 
 // launch starts one of a region's processes, and waits until it is ready.
-func (d *dev) launch(ctx context.Context, region, name string, command []string, ready func() bool) error {
+func (d *dev) launch(ctx context.Context, region, name string, command []string, ready func() bool, env ...string) error {
 	program, err := proc.FindProgram(filepath.Dir(d.Lockstep), command[0])
 	if err != nil {
 		return fmt.Errorf("%s: %w", name, err)
 	}
-	p, err := start(program, filepath.Join(d.Dir, region, name+".log"), command[1:]...)
+	p, err := startWithEnv(env, program, filepath.Join(d.Dir, region, name+".log"), command[1:]...)
 	if err != nil {
 		return err
 	}
@@ -257,7 +284,7 @@ func (d *dev) register(ctx context.Context) error {
 func (d *dev) endpoints() [][3]string {
 	all := [][3]string{{"HTTP API", "HTTP", "http"}, {"gRPC API", "GRPC", "grpc"}, {"console", "ADMIN", "admin"}}
 	for _, s := range d.services {
-		all = append(all, [3]string{"lockstep://" + s.Name, "SERVICE_" + strings.ToUpper(strings.ReplaceAll(s.Name, "-", "_")), "service " + s.Name})
+		all = append(all, [3]string{"lockstep://" + s.Name, "SERVICE_" + s.variable(), "service " + s.Name})
 	}
 	return all
 }
@@ -271,14 +298,22 @@ func (d *dev) endpoint(region, name string) string {
 
 // writeEnv writes the addresses as shell variables. Scripts wait for that file, so it appears only when everything is ready.
 func (d *dev) writeEnv() error {
-	text := "export LOCKSTEP_REGIONS_FILE='" + strings.ReplaceAll(d.regionsFile(), "'", `'\''`) + "'\n"
+	text := "export LOCKSTEP_REGIONS_FILE=" + shellQuoted(d.regionsFile()) + "\n"
 	for _, region := range devRegions {
 		for _, e := range d.endpoints() {
 			text += fmt.Sprintf("export %s_%s=%s\n", strings.ToUpper(region), e[1], d.endpoint(region, e[2]))
 		}
+		for _, s := range d.services {
+			address, _ := d.database(s, region)
+			text += fmt.Sprintf("export %s_DB_%s=%s\n", strings.ToUpper(region), s.variable(), shellQuoted(address))
+		}
 	}
 	return os.WriteFile(filepath.Join(d.Dir, "env"), []byte(text), 0o600)
 }
+
+func (s service) variable() string { return strings.ToUpper(strings.ReplaceAll(s.Name, "-", "_")) }
+
+func shellQuoted(text string) string { return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'" }
 
 func (d *dev) describe() error {
 	table := tabwriter.NewWriter(d.Out, 0, 0, 3, ' ', 0)

@@ -24,6 +24,8 @@ type DevRequest struct {
 	// Manual leaves the failover or the recovery to the user. AtRisk is the failover's policy.
 	Manual bool
 	AtRisk string
+	// EraseDisks also deletes the killed region's data.
+	EraseDisks bool
 }
 
 // AskDev sends a request to the lockstep dev that runs on a directory, and returns what it has done.
@@ -34,7 +36,7 @@ func AskDev(ctx context.Context, dir string, ask DevRequest) (string, error) {
 	} else if err != nil {
 		return "", err
 	}
-	query := url.Values{"return": {fmt.Sprint(ask.Return)}, "region": {ask.Region}, "manual": {fmt.Sprint(ask.Manual)}, "at-risk": {ask.AtRisk}}
+	query := url.Values{"return": {fmt.Sprint(ask.Return)}, "region": {ask.Region}, "manual": {fmt.Sprint(ask.Manual)}, "at-risk": {ask.AtRisk}, "erase-disks": {fmt.Sprint(ask.EraseDisks)}}
 	request, err := http.NewRequestWithContext(ctx, http.MethodPut, "http://"+state.Addresses["control"]+"/?"+query.Encode(), nil)
 	if err != nil {
 		return "", err
@@ -57,7 +59,8 @@ func (d *dev) serve(ctx context.Context, l net.Listener) error {
 	mux := http.NewServeMux()
 	mux.HandleFunc("PUT /", func(w http.ResponseWriter, r *http.Request) {
 		query := r.URL.Query()
-		done, err := d.carryOut(ctx, DevRequest{Return: query.Get("return") == "true", Region: query.Get("region"), Manual: query.Get("manual") == "true", AtRisk: query.Get("at-risk")})
+		done, err := d.carryOut(ctx, DevRequest{Return: query.Get("return") == "true", Region: query.Get("region"), Manual: query.Get("manual") == "true", AtRisk: query.Get("at-risk"),
+			EraseDisks: query.Get("erase-disks") == "true"})
 		if err != nil {
 			http.Error(w, done+err.Error(), http.StatusConflict)
 			return
@@ -103,12 +106,25 @@ func (d *dev) kill(region string) (err error) {
 	return err
 }
 
-func (d *dev) lose(ctx context.Context, ask DevRequest) (string, error) {
+func (d *dev) lose(ctx context.Context, ask DevRequest) (_ string, err error) {
+	var databases []devDatabase
+	if ask.EraseDisks {
+		if databases, err = d.erasableDatabases(ask.Region); err != nil {
+			return "", err
+		}
+		d.state.Erased = true
+	}
 	d.state.Lost = ask.Region
 	if err := errors.Join(d.state.save(d.Dir), d.kill(ask.Region), d.killArbiterMember(ask.Region)); err != nil {
 		return "", err
 	}
 	done := fmt.Sprintf("Every process of %s was killed.\n", ask.Region)
+	if ask.EraseDisks {
+		if err := d.erase(ctx, ask.Region, databases); err != nil {
+			return done, err
+		}
+		done += "Its disks were erased.\n"
+	}
 	d.say("Region %s is lost.", ask.Region)
 	if ask.Manual {
 		return done, nil
@@ -139,14 +155,18 @@ func (d *dev) bringBack(ctx context.Context, ask DevRequest) (done string, err e
 			return done, err
 		}
 	}
-	d.state.Lost = ""
+	d.state.Lost, d.state.Erased = "", false
 	d.say("Region %s has returned.", ask.Region)
 	return done, d.state.save(d.Dir)
 }
 
 func (d *dev) recoverRegion(ctx context.Context, region string) (string, error) {
 	if !d.state.Survive {
-		return d.command(ctx, "region", "recover", region, "--reason", "lockstep dev")
+		args := []string{"region", "recover", region, "--reason", "lockstep dev"}
+		if d.state.Erased {
+			args = append(args, "--disks-lost", "--confirm-region", region)
+		}
+		return d.command(ctx, args...)
 	}
 	out, err := d.awaitStatus(ctx, "it has rejoined", isProtected)
 	return out + fmt.Sprintf("Its slots move back once it has been healthy for %v, or for ten minutes or more after a relapse.\n", devFailbackAfter), err

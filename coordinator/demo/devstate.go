@@ -8,15 +8,11 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"regexp"
-	"strings"
-
-	"gopkg.in/yaml.v3"
 
 	"github.com/lockstep-tx/lockstep/coordinator/bench/proc"
 )
 
-// This file has what lockstep dev reads before it starts: the team's services, and the addresses of an earlier run.
+// This file has what lockstep dev remembers between its runs.
 
 // devStateFile marks a directory as that of lockstep dev, which deletes no other.
 const devStateFile = "lockstep-dev.json"
@@ -28,6 +24,10 @@ type devState struct {
 	Lost string `json:"lost,omitempty"`
 	// Survive means that the directory was created with --survive region.
 	Survive bool `json:"survive,omitempty"`
+	// Erased means that the lost region's disks were erased.
+	Erased bool `json:"erased,omitempty"`
+	// Databases has those that --db has chosen, by SERVICE.REGION.
+	Databases map[string]devDatabase `json:"databases,omitempty"`
 }
 
 // readDevState returns fs.ErrNotExist if lockstep dev has not used the directory.
@@ -77,58 +77,4 @@ func (s devState) assign(names []string) error {
 		s.Addresses[name] = cmp.Or(s.Addresses[name], free[i])
 	}
 	return nil
-}
-
-// service has the keys of a topology file's participant that say how to start it. The others are for the chaos suite.
-type service struct {
-	Name         string   `yaml:"name"`
-	Command      []string `yaml:"command"`
-	Application  []string `yaml:"application"`
-	Ready        string   `yaml:"ready"`
-	AccountField string   `yaml:"account_field"`
-	Placement    string   `yaml:"placement"`
-}
-
-var serviceName = regexp.MustCompile(`^[a-z][a-z0-9-]{0,23}$`)
-
-func loadServices(file string) ([]service, error) {
-	if file == "" {
-		return nil, nil
-	}
-	text, err := os.ReadFile(file)
-	dir, absErr := filepath.Abs(filepath.Dir(file))
-	if err := errors.Join(err, absErr); err != nil {
-		return nil, fmt.Errorf("--topology: %w", err)
-	}
-	var topology struct {
-		Participant  *service
-		Participants []service
-	}
-	if err := yaml.Unmarshal(text, &topology); err != nil {
-		return nil, fmt.Errorf("%s: %w", file, err)
-	}
-	services := topology.Participants
-	if (topology.Participant == nil) == (len(services) == 0) {
-		return nil, fmt.Errorf("%s: exactly one of participant and participants is required", file)
-	} else if topology.Participant != nil {
-		services = []service{*topology.Participant}
-	}
-	names := map[string]bool{}
-	for i := range services {
-		s := &services[i]
-		s.Name = cmp.Or(s.Name, "participant")
-		switch {
-		case !serviceName.MatchString(s.Name) || names[s.Name]:
-			return nil, fmt.Errorf("%s: name: %q must be unique, and have up to 24 lowercase letters, digits and hyphens", file, s.Name)
-		case len(s.Command) == 0 || !strings.HasPrefix(s.Ready, "/") || s.AccountField == "":
-			return nil, fmt.Errorf("%s: %s requires the keys command, ready (a path) and account_field", file, s.Name)
-		}
-		names[s.Name] = true
-		for _, command := range [][]string{s.Command, s.Application} {
-			for n, arg := range command {
-				command[n] = strings.ReplaceAll(arg, "{topology_dir}", dir)
-			}
-		}
-	}
-	return services, nil
 }

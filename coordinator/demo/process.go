@@ -27,12 +27,17 @@ type process struct {
 }
 
 func start(name, logFile string, args ...string) (*process, error) {
+	return startWithEnv(nil, name, logFile, args...)
+}
+
+func startWithEnv(env []string, name, logFile string, args ...string) (*process, error) {
 	f, err := os.OpenFile(logFile, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
 		return nil, err
 	}
 	defer f.Close()
 	p := &process{cmd: exec.Command(name, args...), done: make(chan struct{}), log: logFile}
+	p.cmd.Env = append(os.Environ(), env...)
 	p.cmd.Stdout, p.cmd.Stderr = f, f
 	// Ctrl-C reaches the demo alone, which ends its children in order; should the demo die, they die with it.
 	p.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}

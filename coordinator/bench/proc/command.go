@@ -1,8 +1,10 @@
 package proc
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 	"net"
 	"net/url"
 	"os"
@@ -27,15 +29,50 @@ func (p Placeholders) Expand(command []string) ([]string, error) {
 	if err == nil && slices.ContainsFunc(command, func(arg string) bool { return strings.Contains(arg, "{jdbc_url}") }) {
 		jdbc, err = JDBCURL(p.DB)
 	}
-	replacer := strings.NewReplacer(
+	database, databaseErr := databasePlaceholders(p.DB)
+	replacer := strings.NewReplacer(append(database,
 		"{listen}", p.Listen, "{host}", host, "{port}", port, "{app}", "http://"+p.App, "{app_port}", p.App[strings.LastIndexByte(p.App, ':')+1:],
 		"{db}", p.DB, "{jdbc_url}", jdbc, "{barrier_schema}", p.BarrierSchema, "{dir}", p.Dir,
-		"{coordinator}", p.Coordinator, "{region}", p.Region, "{participant}", p.Participant)
+		"{coordinator}", p.Coordinator, "{region}", p.Region, "{participant}", p.Participant)...)
 	expanded := make([]string, len(command))
 	for i, arg := range command {
 		expanded[i] = replacer.Replace(arg)
 	}
-	return expanded, err
+	return expanded, errors.Join(err, databaseErr)
+}
+
+// Environment returns NAME=VALUE for each variable, with its placeholders replaced.
+func (p Placeholders) Environment(variables map[string]string) ([]string, error) {
+	var env []string
+	for _, name := range slices.Sorted(maps.Keys(variables)) {
+		env = append(env, name+"="+variables[name])
+	}
+	return p.Expand(env)
+}
+
+// databasePlaceholders returns pairs of a placeholder and its value, in the forms that ORMs take.
+func databasePlaceholders(address string) ([]string, error) {
+	u, engine, port := new(url.URL), "sqlite3", ""
+	name, isFile := strings.CutPrefix(address, "sqlite:")
+	if isFile {
+		address = "sqlite:///" + name
+	} else {
+		var err error
+		if u, err = url.Parse(address); err != nil { // The error would quote the password.
+			return nil, errors.New("the database address is not a URL")
+		}
+		name, engine, port = strings.TrimPrefix(u.Path, "/"), "mysql", "3306"
+		if strings.HasPrefix(u.Scheme, "postgres") {
+			engine, port = "postgresql", "5432"
+		}
+		u.Scheme = engine
+		address = u.String()
+	}
+	password, _ := u.User.Password()
+	query := u.Query()
+	return []string{"{db_url}", address, "{db_engine}", engine, "{db_name}", name,
+		"{db_host}", cmp.Or(query.Get("host"), query.Get("socket"), u.Hostname()), "{db_port}", cmp.Or(query.Get("port"), u.Port(), port),
+		"{db_user}", cmp.Or(query.Get("user"), u.User.Username()), "{db_password}", cmp.Or(query.Get("password"), password)}, nil
 }
 
 // FindProgram returns the absolute path of a topology's program. One without a slash is looked up in bin, and then in PATH.

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"strings"
 
 	"github.com/lockstep-tx/lockstep/coordinator/demo"
 )
@@ -17,9 +18,10 @@ type devCmd struct {
 }
 
 type devUpCmd struct {
-	Topology string `help:"Topology file with your services, which are started and registered in both regions." placeholder:"FILE"`
-	Keep     bool   `help:"Keep the data at the end. A later run continues with it, on the same addresses, and keeps it too."`
-	Survive  string `help:"With the value region, the coordinators fail a lost region over and back by themselves." enum:",region" default:"" placeholder:"region"`
+	Topology string   `help:"Topology file with your services, which are started and registered in both regions." placeholder:"FILE"`
+	Keep     bool     `help:"Keep the data at the end. A later run continues with it, on the same addresses, and keeps it too."`
+	Survive  string   `help:"With the value region, the coordinators fail a lost region over and back by themselves." enum:",region" default:"" placeholder:"region"`
+	DB       []string `help:"PostgreSQL or MySQL server on which your services' databases are created. With east=URL or west=URL, that region uses your existing database, which is never dropped. Repeatable. Defaults to SQLite files." name:"db" sep:"none" placeholder:"[REGION=]URL"`
 }
 
 // Run runs until it is interrupted.
@@ -28,18 +30,19 @@ func (c *devUpCmd) Run(e *env, parent *devCmd) error {
 	if err != nil {
 		return err
 	}
-	return demo.Dev(e.ctx, demo.DevConfig{Out: e.out, Lockstep: self, Dir: parent.DataDir, Keep: c.Keep, Topology: c.Topology, Survive: c.Survive != ""})
+	return demo.Dev(e.ctx, demo.DevConfig{Out: e.out, Lockstep: self, Dir: parent.DataDir, Keep: c.Keep, Topology: c.Topology, Survive: c.Survive != "", DB: strings.Join(c.DB, "\n")})
 }
 
 type devLoseCmd struct {
-	Region string `arg:"" help:"The region to kill: east or west."`
-	AtRisk string `help:"Whether the lost region's accounts may be debited before it returns." enum:"allow,block" default:"allow"`
-	Manual bool   `help:"Only kill the processes, so that you can practise lockstep region failover."`
+	Region     string `arg:"" help:"The region to kill: east or west."`
+	AtRisk     string `help:"Whether the lost region's accounts may be debited before it returns." enum:"allow,block" default:"allow"`
+	Manual     bool   `help:"Only kill the processes, so that you can practise lockstep region failover."`
+	EraseDisks bool   `help:"Also delete the region's data, including every table of your services' databases. Refused for a database that lockstep dev did not create."`
 }
 
 // Run asks the running lockstep dev.
 func (c *devLoseCmd) Run(e *env, parent *devCmd) error {
-	return parent.ask(e, demo.DevRequest{Region: c.Region, AtRisk: c.AtRisk, Manual: c.Manual})
+	return parent.ask(e, demo.DevRequest{Region: c.Region, AtRisk: c.AtRisk, EraseDisks: c.EraseDisks, Manual: c.Manual})
 }
 
 type devReturnCmd struct {

@@ -1,0 +1,35 @@
+package proc
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+)
+
+// Migrate runs a topology's migration command, if there is one, in the working directory.
+// It puts bin first in PATH, so that a script can call Lockstep's programs.
+func (p Placeholders) Migrate(ctx context.Context, command, env []string, bin, log string) error {
+	if len(command) == 0 {
+		return nil
+	}
+	args, err := p.Expand(command)
+	if err != nil {
+		return fmt.Errorf("migrate: %w", err)
+	}
+	program, err := FindProgram(bin, args[0])
+	if err != nil {
+		return fmt.Errorf("migrate: %w", err)
+	}
+	env = append([]string{"PATH=" + bin + string(os.PathListSeparator) + os.Getenv("PATH")}, env...)
+	process, err := Start(Spec{Name: "migrate", Path: program, Args: args[1:], Env: env, Log: log})
+	if err != nil {
+		return err
+	}
+	if err := process.Wait(ctx); err != nil {
+		output, readErr := os.ReadFile(log)
+		return errors.Join(fmt.Errorf("migrate failed in %s (%w): %s", p.Region, err, bytes.TrimSpace(output[max(0, len(output)-2000):])), readErr)
+	}
+	return nil
+}
