@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/lockstep-tx/lockstep/chaos/history"
+	"github.com/lockstep-tx/lockstep/chaos/internal/accounttable"
 	"github.com/lockstep-tx/lockstep/chaos/tap"
 )
 
@@ -225,11 +226,11 @@ func bound(v *view, r *Result) {
 		}
 		for i, region := range []string{"east", "west"} {
 			for _, id := range sorted(m.Regions[i]) {
-				if postings := m.Regions[i][id].Postings; m.NoBalance && postings != "" && !strings.HasSuffix(postings, "/0") && !strings.HasSuffix(postings, "/") {
+				if postings := m.Regions[i][id].Postings; m.Held == "" && postings != "" && !strings.HasSuffix(postings, "/0") && !strings.HasSuffix(postings, "/") {
 					r.bad("%s: account %s has a hold in %s with no open transaction: %v", m.Name, id, region, m.Regions[i][id].Fields)
 				}
 				held := m.Regions[i][id].Fields[m.Held]
-				if n, err := strconv.ParseFloat(held, 64); m.Held != "" && (err != nil || n != 0) {
+				if n, err := strconv.ParseFloat(held, 64); m.Held != "" && !accounttable.IsRowless(id) && (err != nil || n != 0) {
 					r.bad("%s: account %s, field %s: %s in %s, want 0 with no open transaction; %s", m.Name, id, m.Held, cmp.Or(held, "missing"), region, strings.Join(v.lastAnswers(m.Prefix, id), "; "))
 				}
 			}

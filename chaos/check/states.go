@@ -6,7 +6,10 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"regexp"
 	"strings"
+
+	"github.com/lockstep-tx/lockstep/chaos/internal/accounttable"
 )
 
 // State is an account in one region.
@@ -45,8 +48,8 @@ func (s State) flatten(path string, text []byte) {
 // The given columns are read from the same snapshot, as the fields TABLE.NAME.
 func ReadStates(ctx context.Context, address string, columns ...Column) (States, error) {
 	states := States{}
-	err := reading(ctx, address, func(tx *sql.Tx, _ string) error {
-		records, err := Column{"lockstep_account", "id", "record"}.read(tx)
+	err := reading(ctx, address, func(tx *sql.Tx, kind string) error {
+		records, err := readCells(tx, "SELECT id, record FROM lockstep_account")
 		if err != nil {
 			return err
 		}
@@ -56,7 +59,7 @@ func ReadStates(ctx context.Context, address string, columns ...Column) (States,
 			}
 		}
 		for _, c := range columns {
-			rows, err := c.read(tx)
+			rows, err := c.read(ctx, tx, kind)
 			if err != nil {
 				return err
 			}
@@ -69,14 +72,36 @@ func ReadStates(ctx context.Context, address string, columns ...Column) (States,
 	return states, err
 }
 
-// Column names a column of a table of accounts, and that table's key. All must be plain SQL identifiers.
+// Column names a column of a table of accounts, and that table's key. The table may be qualified, and commas separate the columns of a key.
 type Column struct{ Table, ID, Name string }
 
 type cell struct{ id, value string }
 
-func (c Column) read(tx *sql.Tx) ([]cell, error) {
-	return all(tx, "SELECT "+c.ID+", "+c.Name+" FROM "+c.Table, func(r *sql.Rows, row *cell) error { return r.Scan(&row.id, &row.value) })
+func (c Column) read(ctx context.Context, tx *sql.Tx, kind string) ([]cell, error) {
+	table, err := accounttable.Find(ctx, tx, kind == "postgres", c.Table, c.ID)
+	if err != nil {
+		return nil, err
+	}
+	column, err := table.Column(c.Name)
+	if err != nil {
+		return nil, err
+	}
+	return readCells(tx, "SELECT "+table.Account()+", "+column+" FROM "+table.Name)
 }
+
+// readCells reads NULL as 0, as the sidecar reads a counter.
+func readCells(tx *sql.Tx, query string) ([]cell, error) {
+	return all(tx, query, func(r *sql.Rows, row *cell) error {
+		var value sql.NullString
+		err := r.Scan(&row.id, &value)
+		if row.value = value.String; !value.Valid || decimalZero.MatchString(row.value) {
+			row.value = "0"
+		}
+		return err
+	})
+}
+
+var decimalZero = regexp.MustCompile(`^0\.0+$`)
 
 // parseRecord reads JSON, or the compact form: "2 POSTED PENDING ..." and three lines of states, of which the last is current.
 func parseRecord(text string) (State, error) {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/http"
 
+	"github.com/lockstep-tx/lockstep/coordinator/bench/proc"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
@@ -15,7 +16,7 @@ func (d *Deployment) accounts(ctx context.Context) error {
 	var moving, staying, west []string
 	per := cmp.Or(d.cfg.Accounts, AccountsPer)
 	for i := 0; len(moving) < per/2 || len(staying) < per/2 || len(west) < per; i++ {
-		id := fmt.Sprintf("acct%d", i)
+		id := d.nextID(fmt.Sprint("acct", i))
 		into, most := &west, per
 		switch n := slot.Of(id); {
 		case n%2 == 0 && n < Moving:
@@ -42,16 +43,26 @@ func (d *Deployment) accounts(ctx context.Context) error {
 	return nil
 }
 
+// adopt replicates the rows that the participants' migrations have inserted.
+func (d *Deployment) adopt(ctx context.Context) error {
+	for _, m := range d.Members() {
+		if m.Adopt == "" {
+			continue
+		}
+		if _, err := proc.Adopt(ctx, m.URLs[0]+m.Adopt, d.startLimit()); err != nil {
+			return fmt.Errorf("%s: %w", cmp.Or(m.Name, "participant"), err)
+		}
+	}
+	return nil
+}
+
 // Reserved are accounts that no load touches, so that a fault knows what they have: Deposit each, in the first currency. Spender and
 // Payee have their home in the first region, Suspense in the second.
 type Reserved struct{ Spender, Payee, Suspense string }
 
 func (d *Deployment) reserve(ctx context.Context) (err error) {
 	open := func(name string, region int) string {
-		id := name
-		for i := 0; slot.Of(id)%2 != region; i++ {
-			id = fmt.Sprint(name, i)
-		}
+		id := d.SpareID(name, region)
 		d.currency[id] = Currencies[0]
 		err = errors.Join(err, d.openEverywhere(ctx, id))
 		return id
@@ -77,7 +88,7 @@ func (d *Deployment) openEverywhere(ctx context.Context, id string) error {
 
 // Body is the payload of a call for an account.
 func (d *Deployment) Body(account string, amount int64) []byte {
-	return d.Participant.Body(account, d.currency[account], amount)
+	return d.Participant.fill(d.numbered(d.Participant.Payload, account), account, d.currency[account], amount)
 }
 
 // Alike are those of the accounts that are in one's currency: money passes between no others.
@@ -115,9 +126,9 @@ func (d *Deployment) OpenAt(ctx context.Context, m *Member, id string, balance i
 }
 
 func (d *Deployment) postOpening(ctx context.Context, p *Participant, region, base, id string, balance int64) error {
-	status, answer, err := Send(ctx, http.MethodPost, base+p.OpenPath, nil, d.Payload(p.Open, id, balance, 0))
+	status, answer, err := Send(ctx, http.MethodPost, base+p.OpenPath, nil, d.PayloadOf(p, p.Open, id, balance, 0))
 	if err == nil && status/100 != 2 {
-		err = fmt.Errorf("open %s in %s: POST %s answered %d %.400s", id, region, p.OpenPath, status, answer)
+		err = fmt.Errorf("open %s in %s: POST %s answered %d %.400s; check the keys open, account_id and scale", id, region, p.OpenPath, status, answer)
 	}
 	return err
 }

@@ -163,6 +163,7 @@ type Deployment struct {
 
 	currency map[string]string // of each account
 	others   []*Member
+	numbers  accountNumbers
 
 	further  []*Region // those after east and west
 	gateways []string  // REGION=URL of each gateway
@@ -179,6 +180,7 @@ type Deployment struct {
 // New starts a deployment. The caller closes it, also after an error.
 func New(ctx context.Context, cfg Config) (*Deployment, error) {
 	d := &Deployment{cfg: cfg, Participant: &ours, Opened: map[string]int64{}, currency: map[string]string{}}
+	d.numbers.byID = map[string]int{}
 	if cfg.Participant != nil {
 		d.Participant, d.Foreign = cfg.Participant, true
 	}
@@ -209,6 +211,10 @@ func (d *Deployment) defers(f func() error) {
 
 // node starts a program.
 func (d *Deployment) node(ctx context.Context, name, addr, ready, program string, args ...string) (*Node, error) {
+	return d.nodeWithEnv(ctx, d.cfg.Env, name, addr, ready, program, args...)
+}
+
+func (d *Deployment) nodeWithEnv(ctx context.Context, env []string, name, addr, ready, program string, args ...string) (*Node, error) {
 	path := filepath.Join(d.cfg.Bin, program)
 	if strings.Contains(program, "/") { // a user's own; the processes run in a directory of theirs
 		var err error
@@ -216,7 +222,7 @@ func (d *Deployment) node(ctx context.Context, name, addr, ready, program string
 			return nil, err
 		}
 	}
-	return d.start(ctx, &Node{Name: name, Addr: addr, ready: ready, spec: proc.Spec{Name: name, Path: path, Args: args, Dir: d.cfg.Dir, Env: d.cfg.Env}})
+	return d.start(ctx, &Node{Name: name, Addr: addr, ready: ready, spec: proc.Spec{Name: name, Path: path, Args: args, Dir: d.cfg.Dir, Env: env}})
 }
 
 func (d *Deployment) start(ctx context.Context, n *Node) (*Node, error) {

@@ -38,10 +38,19 @@ func (d *Deployment) Members() []*Member {
 	return append([]*Member{first}, d.others...)
 }
 
-// Payload fills in a payload's template.
+// Payload fills in a template of the first participant.
 func (d *Deployment) Payload(template, account string, amount, sequence int64) []byte {
+	return d.PayloadOf(d.Participant, template, account, amount, sequence)
+}
+
+// PayloadOf fills in a template of any participant.
+func (d *Deployment) PayloadOf(p *Participant, template, account string, amount, sequence int64) []byte {
 	template = strings.ReplaceAll(template, "{sequence}", strconv.FormatInt(sequence, 10))
-	return fill(template, account, cmp.Or(d.currency[account], Currencies[0]), amount)
+	return p.fill(d.numbered(template, account), account, cmp.Or(d.currency[account], Currencies[0]), amount)
+}
+
+func (d *Deployment) numbered(template, account string) string {
+	return strings.ReplaceAll(template, "{n}", strconv.Itoa(d.numbers.of(account)))
 }
 
 // startOthers starts and registers the further participants that Config.Others has databases for.

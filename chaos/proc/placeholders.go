@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -15,10 +16,10 @@ import (
 // This file starts the processes that a topology file describes.
 
 func (p *Participant) uses(placeholder string) bool {
-	return slices.ContainsFunc(p.Command, func(arg string) bool { return strings.Contains(arg, placeholder) })
+	return slices.ContainsFunc(slices.AppendSeq(slices.Clone(p.Command), maps.Values(p.Env)), func(arg string) bool { return strings.Contains(arg, placeholder) })
 }
 
-// startForeign starts a participant's application, if it has one, and then the participant. It fills in values.App.
+// startForeign runs a participant's migration, and starts its application and then the participant. It fills in values.App.
 // Faults leave the application running, as a kill of a sidecar does.
 func (d *Deployment) startForeign(ctx context.Context, p *Participant, name string, values proc.Placeholders) (*Node, error) {
 	addrs, err := proc.FreeAddrs(1)
@@ -30,6 +31,14 @@ func (d *Deployment) startForeign(ctx context.Context, p *Participant, name stri
 		if err := os.WriteFile(filepath.Join(values.Dir, filepath.Base(file)), []byte(text), 0o600); err != nil {
 			return nil, err
 		}
+	}
+	env, err := values.Environment(p.Env)
+	if err != nil {
+		return nil, err
+	}
+	env = append(env, d.cfg.Env...)
+	if err := values.Migrate(ctx, p.Migrate, env, d.cfg.Bin, filepath.Join(d.cfg.Dir, name+"-migrate.log")); err != nil {
+		return nil, err
 	}
 	start := func(name, addr, ready string, command []string) (*Node, error) {
 		args, err := values.Expand(command)
@@ -43,7 +52,7 @@ func (d *Deployment) startForeign(ctx context.Context, p *Participant, name stri
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", name, err)
 		}
-		return d.node(ctx, name, addr, ready, program, args[1:]...)
+		return d.nodeWithEnv(ctx, env, name, addr, ready, program, args[1:]...)
 	}
 	if len(p.Application) > 0 {
 		if _, err := start(name+"-application", values.App, "", p.Application); err != nil {

@@ -175,6 +175,9 @@ func (d *Deployment) open(ctx context.Context) error {
 	if err := b.registerParticipants(ctx); err != nil || !b.withAccounts {
 		return err
 	}
+	if err := d.adopt(ctx); err != nil {
+		return err
+	}
 	if err := d.accounts(ctx); err != nil {
 		return err
 	}

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+
+	"github.com/lockstep-tx/lockstep/chaos/internal/accounttable"
 )
 
 // Participant is a program that keeps accounts and is called as a branch: ours, or a user's own, as a topology file says.
@@ -34,6 +36,16 @@ type Participant struct {
 	Branches []ExtraBranch `yaml:"branches" json:"branches,omitempty"`
 	// Application is started before Command, for a sidecar. It listens on {app_port}, and Command reaches it at {app}.
 	Application []string `yaml:"application" json:"application,omitempty"`
+	// Migrate runs to its end before Application and Command first start. Env is added to the environment of all three.
+	Migrate []string          `yaml:"migrate" json:"migrate,omitempty"`
+	Env     map[string]string `yaml:"env" json:"env,omitempty"`
+	// Adopt is a path whose POST in the first region replicates the rows that Migrate has inserted.
+	Adopt string `yaml:"adopt" json:"adopt,omitempty"`
+	// AccountID is the template of the accounts' ids. FirstNumber is the lowest {n}, or 0 for the default.
+	AccountID   string `yaml:"account_id" json:"account_id,omitempty"`
+	FirstNumber int    `yaml:"first_number" json:"first_number,omitempty"`
+	// Scale is the number of decimal places in {amount}, and in the columns of Replicated.
+	Scale int `yaml:"scale" json:"scale,omitempty"`
 	// Files are written to {dir} by name.
 	Files map[string]string `yaml:"-" json:"files,omitempty"`
 	// Others are the topology's further participants. Only the first participant has them.
@@ -67,14 +79,20 @@ func (p *Participant) validKeys() error {
 	if p.HasBalance() || p.Balances != "" || !p.uses("{db}") { // Otherwise the suite reads the SDK's records.
 		paths = append(paths, [2]string{"balances", p.Balances})
 	}
+	if p.Adopt != "" {
+		paths = append(paths, [2]string{"adopt", p.Adopt})
+	}
+	if p.Scale < 0 || p.Scale > maxScale {
+		err = errors.Join(err, fmt.Errorf("participant.scale: %d is not between 0 and %d", p.Scale, maxScale))
+	}
 	for _, k := range paths {
 		err = errors.Join(err, validPath("participant."+k[0], k[1]))
 	}
-	if !p.uses("{listen}") && !p.uses("{port}") {
+	if len(p.Command) == 0 || !p.uses("{listen}") && !p.uses("{port}") {
 		err = errors.Join(err, errors.New("participant.command: it must name a program and use {listen} or {port}"))
 	}
 	for key, text := range map[string]string{"payload": p.Payload, "open": p.Open} {
-		if p.HasBalance() && (!strings.Contains(text, "{account}") || !strings.Contains(text, "{amount}")) {
+		if p.HasBalance() && (!strings.Contains(text, "{account}") || !strings.Contains(text, "{amount}") && !strings.Contains(text, "{units}")) {
 			err = errors.Join(err, fmt.Errorf("participant.%s: it must contain {account} and {amount}; a participant without a balance lists its branches instead of pay, receive and payload", key))
 		}
 	}
@@ -87,13 +105,15 @@ func (p *Participant) validKeys() error {
 	return err
 }
 
-func fill(text, account, currency string, amount int64) []byte {
-	return []byte(strings.NewReplacer("{account}", account, "{currency}", currency, "{amount}", fmt.Sprint(amount)).Replace(text))
+const maxScale = 18
+
+func (p *Participant) fill(text, account, currency string, amount int64) []byte {
+	return []byte(strings.NewReplacer("{account}", account, "{currency}", currency, "{amount}", accounttable.Decimal(amount, p.Scale), "{units}", fmt.Sprint(amount)).Replace(text))
 }
 
 // Body is a call's payload.
 func (p *Participant) Body(account, currency string, amount int64) []byte {
-	return fill(p.Payload, account, currency, amount)
+	return p.fill(p.Payload, account, currency, amount)
 }
 
 // currencies says whether its accounts can be in several.

@@ -6,15 +6,13 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"net/url"
 	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
 
-	"gopkg.in/yaml.v3"
-
+	"github.com/lockstep-tx/lockstep/coordinator/bench/proc"
 	"github.com/lockstep-tx/lockstep/region/registry"
 )
 
@@ -26,11 +24,6 @@ type ExtraBranch struct {
 	Payload string `yaml:"payload" json:"payload"`
 	// Exclusive means that a new account accepts one try of it, and refuses a second while that is open.
 	Exclusive bool `yaml:"exclusive" json:"exclusive,omitempty"`
-}
-
-type topologyFile struct {
-	Participant  *Participant  `yaml:"participant"`
-	Participants []Participant `yaml:"participants"`
 }
 
 // Load reads a topology file and returns its first participant. The error names every unknown or missing key.
@@ -52,33 +45,17 @@ func Load(file string) (*Participant, error) {
 
 // ParseTopology is Load for the text of a file in dir.
 func ParseTopology(text []byte, dir string) (*Participant, error) {
-	var t topologyFile
-	decoder := yaml.NewDecoder(bytes.NewReader(text))
-	decoder.KnownFields(true)
-	if err := decoder.Decode(&t); err != nil && !errors.Is(err, io.EOF) {
+	all, err := proc.DecodeTopology[Participant](text)
+	if err != nil {
 		return nil, err
 	}
-	var more any
-	if err := decoder.Decode(&more); more != nil || err != nil && !errors.Is(err, io.EOF) {
-		return nil, errors.Join(errors.New("text follows the first YAML document; list several participants under participants"), err)
-	}
-	if (t.Participant == nil) == (len(t.Participants) == 0) {
-		return nil, errors.New("exactly one of participant and participants is required")
-	}
-	if t.Participant != nil {
-		t.Participants = []Participant{*t.Participant}
-	}
-	all := withPayerFirst(t.Participants)
+	all = withPayerFirst(all)
 	first := &all[0]
 	if len(all) > 1 {
 		first.Others = all[1:]
 	}
 	for _, p := range all {
-		for _, command := range [][]string{p.Command, p.Application} {
-			for i, arg := range command {
-				command[i] = strings.ReplaceAll(arg, "{topology_dir}", dir)
-			}
-		}
+		proc.SetTopologyDir(dir, p.Env, p.Command, p.Application, p.Migrate)
 	}
 	return first, first.Valid()
 }
@@ -107,10 +84,10 @@ func claimName(key, name string, taken map[string]bool) error {
 
 // Valid names every key that is missing or invalid, in p and in p.Others.
 func (p *Participant) Valid() error {
-	var errs []error
+	errs := []error{p.validIDs()}
 	names := map[string]bool{}
 	for i, one := range p.all() {
-		err := errors.Join(one.validKeys(), one.validBranches(), validBody("participant.payload", one.Payload), validBody("participant.open", one.Open))
+		err := errors.Join(one.validKeys(), one.validBranches(), one.validBody("participant.payload", one.Payload), one.validBody("participant.open", one.Open))
 		if one.Name != "" || len(p.Others) > 0 {
 			err = errors.Join(err, claimName("participant.name", one.Name, names))
 		}
@@ -128,7 +105,7 @@ func (p *Participant) validBranches() error {
 	for i, b := range p.Branches {
 		key := fmt.Sprintf("participant.branches[%d].", i)
 		errs = append(errs, claimName(key+"name", b.Name, names), validPath(key+"try", b.Try), validPath(key+"confirm", b.Confirm), validPath(key+"cancel", b.Cancel))
-		errs = append(errs, validBody(key+"payload", b.Payload))
+		errs = append(errs, p.validBody(key+"payload", b.Payload))
 		if !strings.Contains(b.Payload, "{account}") {
 			errs = append(errs, fmt.Errorf("%spayload: {account} is required", key))
 		}
@@ -138,13 +115,13 @@ func (p *Participant) validBranches() error {
 
 const sampleAccount = "acct0"
 
-func sampleBody(template string) []byte {
-	return fill(strings.ReplaceAll(template, "{sequence}", "1"), sampleAccount, Currencies[0], 1)
+func (p *Participant) sampleBody(template string) []byte {
+	return p.fill(strings.NewReplacer("{sequence}", "1", "{n}", "1").Replace(template), sampleAccount, Currencies[0], 1)
 }
 
 // validBody checks only a body that starts like a JSON object, because a participant may use another encoding.
-func validBody(key, template string) error {
-	body := bytes.TrimSpace(sampleBody(template))
+func (p *Participant) validBody(key, template string) error {
+	body := bytes.TrimSpace(p.sampleBody(template))
 	if err := json.Unmarshal(body, new(any)); err != nil && bytes.HasPrefix(body, []byte("{")) {
 		return fmt.Errorf("%s: %s is not valid JSON: %w", key, body, err)
 	}
@@ -159,7 +136,7 @@ func (p *Participant) Warnings() (all []string) {
 		if !one.HasBalance() {
 			payload = one.Branches[0].Payload
 		}
-		if table.Account(registry.Scheme+"sample", "", sampleBody(payload)) != sampleAccount {
+		if table.Account(registry.Scheme+"sample", "", one.sampleBody(payload)) != sampleAccount {
 			all = append(all, fmt.Sprintf("%s: the payload has no {account} in its account_field %q; clients that name no account would reach the wrong region",
 				cmp.Or(one.Name, "participant"), one.Account))
 		}

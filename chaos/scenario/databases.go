@@ -3,16 +3,12 @@ package scenario
 import (
 	"context"
 	"errors"
-	"fmt"
-	"net/url"
 	"os"
 	"path/filepath"
 	"slices"
-	"time"
 
 	"github.com/lockstep-tx/lockstep/chaos/proc"
-	"github.com/lockstep-tx/lockstep/chaos/seed"
-	barriers "github.com/lockstep-tx/lockstep/participants/barrier"
+	"github.com/lockstep-tx/lockstep/coordinator/bench/scratchdb"
 )
 
 // Server is a kind of database server that a scenario's wallets are on.
@@ -156,33 +152,12 @@ func (r *running) databases(ctx context.Context, cfg *proc.Config) (drop func() 
 // it names one for this database alone: epochs that one region has raised would make the other's calls stale, and those of
 // whoever uses the server next.
 func Database(ctx context.Context, base, name string, barrier *string) (address string, drop func() error, err error) {
-	db, d, err := seed.Open(ctx, base)
+	db, err := scratchdb.Create(ctx, base, "chaos_"+name)
 	if err != nil {
 		return "", nil, err
 	}
-	u, err := url.Parse(base)
-	if err != nil { // its text may hold a password
-		return "", nil, errors.Join(errors.New("the database server's address cannot be read"), db.Close())
+	if barrier != nil && db.Barrier != "" {
+		*barrier = db.Barrier
 	}
-	name = fmt.Sprintf("chaos_%s_%d", name, time.Now().UnixNano())
-	end := []string{"DROP DATABASE IF EXISTS " + name + " WITH (FORCE)"}
-	if d.Dialect == barriers.MySQL {
-		end = []string{"DROP DATABASE IF EXISTS " + name}
-		if barrier != nil {
-			*barrier = name + "_barrier"
-			end = append(end, "DROP DATABASE IF EXISTS "+*barrier)
-		}
-	}
-	if _, err := db.ExecContext(ctx, "CREATE DATABASE "+name); err != nil {
-		return "", nil, errors.Join(fmt.Errorf("database on the server: %w", err), db.Close())
-	}
-	u.Path = "/" + name
-	return u.String(), func() error {
-		var err error
-		for _, stmt := range end {
-			_, derr := db.Exec(stmt)
-			err = errors.Join(err, derr)
-		}
-		return errors.Join(err, db.Close())
-	}, nil
+	return db.Address, func() error { return db.Drop(context.WithoutCancel(ctx)) }, nil
 }

@@ -100,7 +100,7 @@ func (in *inspection) funds(ctx context.Context, spent map[string]int64) (err er
 	if in.found.Balances, err = in.d.HomeBalances(ctx, in.member); err != nil {
 		return err
 	}
-	if table := in.member.Replicated; table != nil {
+	if table := in.member.Replicated; table != nil && table.Held != "" {
 		in.found.Held = table.Table + "." + table.Held
 		return nil
 	}
@@ -170,7 +170,16 @@ func (in *inspection) fromDatabase(ctx context.Context, region int) (check.State
 	if t == nil {
 		return check.ReadStates(ctx, address)
 	}
-	return check.ReadStates(ctx, address, check.Column{Table: t.Table, ID: t.ID, Name: t.Available}, check.Column{Table: t.Table, ID: t.ID, Name: t.Held})
+	return check.ReadStates(ctx, address, columnsOf(t)...)
+}
+
+// columnsOf returns the column available, and then held if there is one.
+func columnsOf(t *proc.AccountTable) []check.Column {
+	columns := []check.Column{{Table: t.Table, ID: t.ID, Name: t.Available}}
+	if t.Held != "" {
+		columns = append(columns, check.Column{Table: t.Table, ID: t.ID, Name: t.Held})
+	}
+	return columns
 }
 
 // fromAPI reads the balances route. Its key ACCOUNT is the field "balance", and ACCOUNT:NAME is the field NAME.

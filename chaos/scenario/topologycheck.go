@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/chaos/check"
+	"github.com/lockstep-tx/lockstep/chaos/internal/accounttable"
 	"github.com/lockstep-tx/lockstep/chaos/proc"
 	"github.com/lockstep-tx/lockstep/chaos/tap"
 )
@@ -34,20 +35,48 @@ func (r *running) checkReads(ctx context.Context) error {
 		if err := checkTable(ctx, m.Databases[0].Address, m.Replicated); err != nil {
 			return fmt.Errorf("%s: %w", name, err)
 		}
+		if err := checkAdopted(ctx, m); err != nil {
+			return fmt.Errorf("%s: %w", name, err)
+		}
 	}
 	return nil
 }
 
-// checkTable reads one more name with each query, so that its error can name the key that is wrong.
+// checkTable names the key that is wrong.
 func checkTable(ctx context.Context, address string, t *proc.AccountTable) error {
 	if _, err := check.ReadStates(ctx, address); err != nil {
 		return fmt.Errorf("replicated: this key requires a participant with replicated accounts, but their records cannot be read: %w", err)
 	}
-	for _, probe := range []struct{ key, value, id, column string }{
-		{"table", t.Table, "1", "1"}, {"id", t.ID, t.ID, "1"}, {"available", t.Available, t.ID, t.Available}, {"held", t.Held, t.ID, t.Held},
-	} {
-		if _, err := check.ReadStates(ctx, address, check.Column{Table: t.Table, ID: probe.id, Name: probe.column}); err != nil {
-			return fmt.Errorf("replicated.%s is %q, which cannot be read from the participant's database; correct that key: %w", probe.key, probe.value, err)
+	for i, column := range columnsOf(t) {
+		key, value := []string{"available", "held"}[i], column.Name
+		_, err := check.ReadStates(ctx, address, column)
+		switch {
+		case err == nil:
+			continue
+		case errors.Is(err, accounttable.ErrNoTable):
+			key, value = "table", t.Table
+		case errors.Is(err, accounttable.ErrNoKey):
+			key, value = "id", t.ID
+		}
+		return fmt.Errorf("replicated.%s is %q, which cannot be read from the participant's database; correct that key: %w", key, value, err)
+	}
+	return nil
+}
+
+// checkAdopted stops at a migration's row that is not an account, which would be taken for drift.
+func checkAdopted(ctx context.Context, m *proc.Member) error {
+	if len(m.Migrate) == 0 {
+		return nil
+	}
+	for _, db := range m.Databases {
+		states, err := check.ReadStates(ctx, db.Address, columnsOf(m.Replicated)...)
+		if err != nil {
+			return err
+		}
+		for _, id := range slices.Sorted(maps.Keys(states)) {
+			if states[id].Postings == "" {
+				return fmt.Errorf("migrate has inserted row %s, which was not adopted; set adopt: /adoption, and insert no row in west that east lacks", id)
+			}
 		}
 	}
 	return nil
@@ -65,7 +94,7 @@ func (r *running) checkOpenings(ctx context.Context, m *proc.Member) error {
 	balances, err := r.d.HomeBalances(ctx, m)
 	for _, id := range slices.Sorted(maps.Keys(balances)) {
 		if balances[id] != proc.Deposit {
-			return fmt.Errorf("account %s was opened with %d, but has %d; check the keys open and balances", id, proc.Deposit, balances[id])
+			return fmt.Errorf("account %s was opened with %d, but has %d; check the keys open and balances, and scale for decimals", id, proc.Deposit, balances[id])
 		}
 	}
 	return err

@@ -112,7 +112,7 @@ func (w *world) rewinds(ctx context.Context, n int, load **workload.Load) error 
 		var restore [2]func() (map[string]bool, error)
 		var err error
 		for _, i := range at {
-			if restore[i], err = w.tables(i).BackUp(ctx); err != nil {
+			if restore[i], err = w.tables[i].BackUp(ctx); err != nil {
 				return err
 			}
 		}

@@ -16,8 +16,8 @@ import (
 // restLimit is how long is waited for everything to come to rest.
 const restLimit = 30 * time.Second
 
-// words are ids as they stand in a text.
-var words = regexp.MustCompile(`[^\s,:;"()]+`)
+// words are ids as they stand in a text. A composite id has commas.
+var words = regexp.MustCompile(`[^\s,:;"()]+(,[^\s,:;"()]+)*`)
 
 // rest waits until both regions have the same and nothing is open but what is a person's.
 func (w *world) rest(ctx context.Context) (*reading, error) {
@@ -74,7 +74,7 @@ func (w *world) undo(ctx context.Context) error {
 		}
 		at := w.index(s.Region)
 		if s.Class != seed.D13 {
-			if err := w.tables(at).Undo(ctx, s.Planted); err != nil {
+			if err := w.tables[at].Undo(ctx, s.Planted); err != nil {
 				return fmt.Errorf("undo %s: %w", s.ID, err)
 			}
 			continue

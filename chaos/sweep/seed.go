@@ -248,7 +248,7 @@ func (w *world) put(ctx context.Context, s *Seed, t *candidate) (err error) {
 			}
 		}
 		target := seed.Target{Gid: s.Gid, Branch: s.Branch, Account: s.Account, Other: s.Other, Commit: t.rows[0].Phase == committed, Schema: w.d.Regions[at].Barrier}
-		s.Planted, err = w.tables(at).Plant(ctx, as, target, w.rnd)
+		s.Planted, err = w.tables[at].Plant(ctx, as, target, w.rnd)
 	}
 	if err != nil {
 		return errors.Join(err, s.ended())

@@ -97,6 +97,7 @@ type world struct {
 	log      *history.Log
 	rnd      *rand.Rand
 	wallets  [2]db
+	tables   [2]tables
 	journals [2]db
 	home     map[string]int
 	ops      map[string]history.Op
@@ -208,6 +209,9 @@ func (w *world) open(ctx context.Context) (err error) {
 			w.home[a] = i
 		}
 		if w.wallets[i].db, w.wallets[i].d, err = seed.Open(ctx, r.DB); err != nil {
+			return err
+		}
+		if w.tables[i], err = w.openTables(ctx, i); err != nil {
 			return err
 		}
 		if w.journals[i].db, w.journals[i].d, err = seed.Open(ctx, r.Journal); err != nil {

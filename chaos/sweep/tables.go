@@ -21,17 +21,17 @@ type tables interface {
 	BackUp(ctx context.Context) (restore func() (lost map[string]bool, err error), err error)
 }
 
-func (w *world) tables(region int) tables {
+func (w *world) openTables(ctx context.Context, region int) (tables, error) {
 	conn, r := w.wallets[region], w.d.Regions[region]
 	if p := w.o.Participant; p != nil {
-		return sdktables.New(conn.db, conn.d, r.Barrier, *p.Replicated)
+		return sdktables.Open(ctx, conn.db, conn.d, r.Barrier, p, w.d.IsAdopted)
 	}
-	return ledgerTables{conn, r}
+	return ledgerTables{conn, r}, nil
 }
 
 // readBook returns a region's book, with the try rows that injected drift has removed permanently. The checkers then require every other row.
 func (w *world) readBook(ctx context.Context, region int) (check.Book, error) {
-	b, err := w.tables(region).Read(ctx, w.d.Regions[region].Name)
+	b, err := w.tables[region].Read(ctx, w.d.Regions[region].Name)
 	for _, s := range w.seeds {
 		try := check.Row{Gid: s.Gid, Branch: s.Branch, Op: "try", Reason: "try"}
 		if s.Planted.LostTry && s.Region == b.Region && !slices.Contains(b.Rows, try) {

@@ -12,7 +12,6 @@ import (
 
 	"github.com/lockstep-tx/lockstep/chaos/proc"
 	"github.com/lockstep-tx/lockstep/coordinator/api/client"
-	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
 // probeLimit bounds one call that is made after the load.
@@ -60,10 +59,7 @@ type holder struct {
 
 // limit returns the largest amount below balance that a new account can hold repeatedly, or 0 if there is no such limit.
 func (h *holder) limit(ctx context.Context, balance int64) int64 {
-	account := "control"
-	for i := 0; slot.Of(account)%2 != 0; i++ { // Its home must be the first region.
-		account = fmt.Sprint("control", i)
-	}
+	account := h.d.SpareID("control", 0)
 	h.err = h.d.OpenAt(ctx, h.member, account, balance)
 	if h.hold(ctx, account, balance) == "" {
 		return 0

@@ -8,7 +8,6 @@ import (
 	"net/http"
 
 	"github.com/lockstep-tx/lockstep/chaos/proc"
-	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
 // lastUnits is the balance for which two tries compete. It is as small as the load's payments, so no spending limit refuses it.
@@ -17,10 +16,7 @@ const lastUnits = 5
 // Compete lets two transactions try to take all that a new account has: its balance, and what each exclusive branch takes.
 // The load's accounts are too rich for that. It describes each second try that was not refused, and cancels all tries.
 func Compete(ctx context.Context, d *proc.Deployment, m *proc.Member) (violations []string, _ error) {
-	account := "scarce"
-	for i := 0; slot.Of(account)%2 != 0; i++ { // Its home must be the first region.
-		account = fmt.Sprint("scarce", i)
-	}
+	account := d.SpareID("scarce", 0)
 	var legs []leg
 	if m.HasBalance() {
 		legs = append(legs, moneyLeg(d, m, "pay", account, lastUnits))

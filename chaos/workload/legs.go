@@ -25,12 +25,12 @@ func (l leg) branch() client.Branch {
 
 // moneyLeg returns the branch pay or receive.
 func moneyLeg(d *proc.Deployment, m *proc.Member, name, account string, amount int64) leg {
-	return leg{m, name, account, m.Of(name), d.Payload(m.Payload, account, amount, 0)}
+	return leg{m, name, account, m.Of(name), d.PayloadOf(m.Participant, m.Payload, account, amount, 0)}
 }
 
 func extraLegs(d *proc.Deployment, m *proc.Member, account string, amount, sequence int64) (legs []leg) {
 	for _, b := range m.Branches {
-		legs = append(legs, leg{m, b.Name, account, b.Branch, d.Payload(b.Payload, account, amount, sequence)})
+		legs = append(legs, leg{m, b.Name, account, b.Branch, d.PayloadOf(m.Participant, b.Payload, account, amount, sequence)})
 	}
 	return legs
 }

@@ -5,27 +5,30 @@ import (
 	"context"
 	"database/sql"
 	"errors"
+	"fmt"
 
 	"github.com/lockstep-tx/lockstep/chaos/check"
+	"github.com/lockstep-tx/lockstep/chaos/internal/accounttable"
 	"github.com/lockstep-tx/lockstep/chaos/proc"
 )
 
 // Read presents the tables as a double-entry ledger, so that the suite's checkers apply unchanged.
-// Balances and held amounts come from the author's table, and transfers from lockstep_entry.
+// Balances and held amounts come from the author's table, and transfers from lockstep_entry. Without a column for them, so do the held amounts.
 func (t Tables) Read(ctx context.Context, region string) (check.Book, error) {
-	b := book{Book: check.Book{Region: region}, debits: map[string]int64{}}
+	b := book{Book: check.Book{Region: region}, tables: t, debits: map[string]int64{}, holds: map[string]int64{}}
 	err := t.snapshot(ctx, func(tx *sql.Tx) (err error) {
 		b.Rows, err = t.barrierRows(ctx, tx)
 		return errors.Join(err,
 			t.each(ctx, tx, "SELECT gid, branch_id, account, amount, currency, debit, state FROM lockstep_entry ORDER BY gid, branch_id", b.scanEntry),
-			t.each(ctx, tx, "SELECT {id}, {available}, {held} FROM {accounts}", b.scanAccount))
+			t.each(ctx, tx, "SELECT {id}, coalesce({available}, 0), coalesce({held}, 0) FROM {accounts}", b.scanAccount))
 	})
 	return b.Book, err
 }
 
 type book struct {
 	check.Book
-	debits map[string]int64 // posted, by account
+	tables        Tables
+	debits, holds map[string]int64 // posted and pending, by account
 }
 
 func (b *book) scanEntry(rows *sql.Rows) error {
@@ -39,6 +42,9 @@ func (b *book) scanEntry(rows *sql.Rows) error {
 		t.Debit, t.Credit = t.Credit, t.Debit
 	}
 	b.Transfers = append(b.Transfers, t)
+	if t.State == "pending" {
+		b.holds[t.Debit] += t.Amount
+	}
 	if t.State == "posted" {
 		b.debits[t.Debit] += t.Amount
 		for _, side := range [][2]string{{"debit", t.Debit}, {"credit", t.Credit}} {
@@ -50,9 +56,16 @@ func (b *book) scanEntry(rows *sql.Rows) error {
 
 func (b *book) scanAccount(rows *sql.Rows) error {
 	a := check.Account{Currency: proc.Currencies[0]}
-	var available int64
-	if err := rows.Scan(&a.ID, &available, &a.DebitsPending); err != nil {
+	var availableText, heldText string
+	if err := rows.Scan(&a.ID, &availableText, &heldText); err != nil || b.tables.isAdopted(a.ID) {
 		return err
+	}
+	available, err := accounttable.Units(availableText, b.tables.scale)
+	if a.DebitsPending = b.holds[a.ID]; err == nil && b.tables.hasHeld {
+		a.DebitsPending, err = accounttable.Units(heldText, b.tables.scale)
+	}
+	if err != nil {
+		return fmt.Errorf("account %s: %w", a.ID, err)
 	}
 	// The author's table has only a net balance. An error in it appears as an error in the credits.
 	a.DebitsPosted = b.debits[a.ID]

@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"strings"
 
+	"github.com/lockstep-tx/lockstep/chaos/internal/accounttable"
 	"github.com/lockstep-tx/lockstep/chaos/seed"
 )
 
@@ -36,7 +37,7 @@ func (t Tables) Plant(ctx context.Context, class seed.Class, at seed.Target, rnd
 			steps[0] = o.withLine()
 		}
 	case seed.D06:
-		steps = []statement{addBalance(at.Account, n*(1-2*rnd.Int64N(2)))}
+		steps = []statement{t.addBalance(at.Account, n*(1-2*rnd.Int64N(2)))}
 	case seed.D07:
 		steps = []statement{setEntry(p, "amount = amount + ?", n)}
 	case seed.D08:
@@ -60,7 +61,7 @@ func (t Tables) Plant(ctx context.Context, class seed.Class, at seed.Target, rnd
 			steps = append(steps, dropBarrierRow(p, "try"))
 		}
 	case seed.D23:
-		p.Other, steps = at.Other, []statement{addBalance(at.Account, n), addBalance(at.Other, -n)}
+		p.Other, steps = at.Other, []statement{t.addBalance(at.Account, n), t.addBalance(at.Other, -n)}
 	case seed.D24:
 		steps = []statement{setEntry(p, "amount = amount * ?", 100)}
 		if rnd.IntN(2) == 0 {
@@ -89,8 +90,13 @@ func (t Tables) Undo(ctx context.Context, p seed.Planted) error {
 	}
 }
 
-func addBalance(account string, n int64) statement {
-	return stmt("UPDATE {accounts} SET {available} = {available} + ? WHERE {id} = ?", n, account)
+func (t Tables) addBalance(account string, units int64) statement {
+	sum := "{available} + " + accounttable.Decimal(units, t.scale)
+	if t.scale > 0 { // SQLite adds in floating point.
+		sum = fmt.Sprintf("round(%s, %d)", sum, t.scale)
+	}
+	where, key := t.accounts.Where(account)
+	return stmt("UPDATE {accounts} SET {available} = "+sum+where, key...)
 }
 
 func setEntry(p seed.Planted, assignment string, value any) statement {

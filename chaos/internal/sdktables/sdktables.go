@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/lockstep-tx/lockstep/chaos/internal/accounttable"
 	"github.com/lockstep-tx/lockstep/chaos/proc"
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/sqldb"
@@ -17,19 +18,38 @@ import (
 
 // Tables are one region's tables.
 type Tables struct {
-	db      *sql.DB
-	dialect sqldb.Dialect
-	names   *strings.Replacer
+	db        *sql.DB
+	dialect   sqldb.Dialect
+	names     *strings.Replacer
+	accounts  accounttable.Table
+	scale     int
+	hasHeld   bool
+	isAdopted func(account string) bool
 }
 
-// New returns the tables in db. The names in accounts must have passed proc.Participant.Valid.
-func New(db *sql.DB, d sqldb.Dialect, barrierSchema string, accounts proc.AccountTable) Tables {
+// Open returns the tables of p in db, and drops the guard that would reject their alteration. Read leaves the adopted accounts out.
+func Open(ctx context.Context, db *sql.DB, d sqldb.Dialect, barrierSchema string, p *proc.Participant, isAdopted func(account string) bool) (Tables, error) {
 	suffix := ".barrier"
 	if d.Dialect == barrier.SQLite {
 		suffix = "_barrier"
 	}
-	return Tables{db, d, strings.NewReplacer("{barrier}", cmp.Or(barrierSchema, barrier.DefaultSchema)+suffix,
-		"{accounts}", accounts.Table, "{id}", accounts.ID, "{available}", accounts.Available, "{held}", accounts.Held)}
+	t := Tables{db: db, dialect: d, scale: p.Scale, hasHeld: p.Replicated.Held != "", isAdopted: isAdopted}
+	available, held := "", "0"
+	err := t.snapshot(ctx, func(tx *sql.Tx) (err error) {
+		if t.accounts, err = accounttable.Find(ctx, tx, d.Dialect == barrier.PostgreSQL, p.Replicated.Table, p.Replicated.ID); err != nil {
+			return err
+		}
+		if available, err = t.accounts.Column(p.Replicated.Available); err == nil && t.hasHeld {
+			held, err = t.accounts.Column(p.Replicated.Held)
+		}
+		return err
+	})
+	if err != nil {
+		return t, fmt.Errorf("participant.replicated: %w", err)
+	}
+	t.names = strings.NewReplacer("{barrier}", cmp.Or(barrierSchema, barrier.DefaultSchema)+suffix,
+		"{accounts}", t.accounts.Name, "{id}", t.accounts.Account(), "{available}", available, "{held}", held)
+	return t, t.dropGuard(ctx)
 }
 
 type statement struct {
