@@ -26,6 +26,9 @@ func withPayerFirst(all []Participant) []Participant {
 	return append([]Participant{companion()}, all...)
 }
 
+// IsCompanion reports whether the suite has added the participant. No topology file can set Files.
+func (p *Participant) IsCompanion() bool { return len(p.Files) > 0 }
+
 func companion() Participant {
 	return Participant{
 		Name: "suite-wallet", Ready: "/readyz", Account: "account", OpenPath: "/accounts", Balances: "/balances",

@@ -19,7 +19,7 @@ func (r *Run) Markdown(w io.Writer) error {
 	red := false
 	for i := range r.Scenarios {
 		s := &r.Scenarios[i]
-		if s.Verdict == check.Passed || s.Verdict == check.Skipped && !r.Strict {
+		if s.Verdict == check.Passed || s.Verdict == check.Skipped && !r.isMissed(*s) {
 			continue
 		}
 		if !red {

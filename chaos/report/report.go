@@ -14,6 +14,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/lockstep-tx/lockstep/chaos/check"
@@ -56,7 +57,7 @@ const (
 func (r *Run) Exit() int {
 	code := ExitHeld
 	n := r.counts()
-	if len(r.Unrun) > 0 || n[check.Passed] == 0 || r.Strict && n[check.Skipped] > 0 || len(r.unseen()) > 0 {
+	if len(r.Unrun) > 0 || n[check.Passed] == 0 || slices.ContainsFunc(r.Scenarios, r.isMissed) || len(r.unseen()) > 0 {
 		code = ExitInconclusive // a run of nothing proves nothing
 	}
 	for _, s := range r.Scenarios {
@@ -70,6 +71,11 @@ func (r *Run) Exit() int {
 		}
 	}
 	return code
+}
+
+// isMissed reports whether a scenario was skipped although the run requires it.
+func (r *Run) isMissed(s scenario.Result) bool {
+	return r.Strict && s.Verdict == check.Skipped && !s.Inapplicable
 }
 
 func (r *Run) counts() map[check.Verdict]int {
@@ -317,7 +323,7 @@ func (r *Run) junit() ([]byte, error) {
 		k := kase{Class: "chaos." + s.ID, Name: fmt.Sprintf("%s (seed %d)", s.Title, s.Seed), Time: fmt.Sprintf("%.1f", s.Seconds), Out: s.Effective.What + "\n" + replay(s)}
 		text := &message{strings.Join(append([]string{string(s.Verdict)}, s.Reasons...), "; ") + "; replay: " + replay(s), strings.Join(s.Reasons, "\n")}
 		switch {
-		case s.Verdict == check.Skipped && r.Strict:
+		case r.isMissed(*s):
 			k.Failure = &message{"inconclusive: " + text.Message, text.Text}
 		case s.Verdict == check.Skipped:
 			k.Skipped = text

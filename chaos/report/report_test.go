@@ -127,3 +127,11 @@ func TestTheTerminalReportIsShortAndBlamesTheRightParty(t *testing.T) {
 		t.Errorf("a run that requires every situation does not name the missing one:\n%s", &out)
 	}
 }
+
+func TestAStrictRunAcceptsAnInapplicableScenario(t *testing.T) {
+	r := verdicts(check.Passed, check.Skipped)
+	r.Strict, r.Scenarios[1].Inapplicable = true, true
+	if code := r.Exit(); code != ExitHeld {
+		t.Errorf("exit %d", code)
+	}
+}

@@ -40,6 +40,8 @@ func (r *running) wallets() string {
 // lacks is why the scenario is skipped, or nothing.
 func (r *running) lacks() string {
 	switch {
+	case r.s.isCareless && r.o.Participant == nil:
+		return "it tests your own participant: pass --topology"
 	case r.o.Production != nil: // It starts its own servers.
 	case r.o.Participant != nil && (r.s.Drift || r.s.Own != OnSQLite || r.s.Files || len(r.s.Volumes) > 0):
 		return "it alters or cuts off tables of our wallets, and another participant runs"

@@ -68,7 +68,7 @@ func (in *inspection) run(ctx context.Context, e *check.Evidence) (err error) {
 	if err != nil || e.Part {
 		return err
 	}
-	if in.s.retries == nil {
+	if in.s.retries == nil && !in.s.isCareless {
 		for _, b := range in.member.Branches {
 			in.found.Extras = append(in.found.Extras, b.Name)
 		}

@@ -161,7 +161,7 @@ func (r *running) play(ctx context.Context) (e *check.Evidence, err error) {
 	if r.o.System != nil {
 		return r.playOther(ctx)
 	}
-	cfg := proc.Config{Bin: r.o.Bin, Env: r.o.Env, Pair: r.s.Pair, Three: r.s.Three, Five: r.s.Five, Brokers: r.s.Brokers, Reserve: r.s.AtRisk, Clocks: r.s.Clocks, Volumes: r.volumes(), Syncs: r.s.Syncs, Participant: r.o.Participant, Currencies: true, Now: r.log.Now}
+	cfg := proc.Config{Bin: r.o.Bin, Env: r.o.Env, Pair: r.s.Pair, Three: r.s.Three, Five: r.s.Five, Brokers: r.s.Brokers, Reserve: r.s.AtRisk, Clocks: r.s.Clocks, Volumes: r.volumes(), Syncs: r.s.Syncs, Participant: r.o.Participant, Currencies: !r.s.isCareless, Now: r.log.Now}
 	cfg.Production = r.o.Production
 	cfg.Survive = r.s.Survive
 	if r.s.retries != nil {
@@ -207,6 +207,9 @@ func (r *running) play(ctx context.Context) (e *check.Evidence, err error) {
 	endTurn := func() {}
 	if r.o.Turn != nil {
 		endTurn = r.o.Turn()
+	}
+	if r.s.isCareless {
+		return nil, r.playCareless(ctx)
 	}
 	if r.s.retries != nil {
 		if err := r.playRetries(ctx); err != nil {

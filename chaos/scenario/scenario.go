@@ -72,6 +72,8 @@ type Scenario struct {
 
 	// retries replaces the load, the fault and the checkers with those of package retries.
 	retries *retries.Options
+	// isCareless replaces them with those of package careless.
+	isCareless bool
 }
 
 // always are armed by the load alone.
@@ -153,7 +155,7 @@ func Find(ids []string) ([]Scenario, error) {
 	if len(ids) == 0 {
 		return All(), nil
 	}
-	known := slices.Concat(All(), Nightly(), []Scenario{Unattended(), UnattendedPairs()})
+	known := slices.Concat(All(), Nightly(), []Scenario{Unattended(), UnattendedPairs(), Careless(), CarelessSurviving()})
 	var out []Scenario
 	for _, id := range ids {
 		n := len(out)
@@ -248,6 +250,8 @@ type Result struct {
 	Availability []Phase `json:"availability,omitempty"`
 	// Rare is how often what is to happen sometimes did: of a whole set, each is to be seen.
 	Rare []check.Rare `json:"sometimes,omitempty"`
+	// Inapplicable means that it was skipped because it cannot apply to these participants on any machine. A strict run accepts that.
+	Inapplicable bool `json:"inapplicable,omitempty"`
 	// Harness is an error of the suite itself.
 	Harness string `json:"harness,omitempty"`
 	// Unstarted: the processes were not all ready in time.
@@ -289,6 +293,10 @@ func (r *Result) Settle() {
 
 // settle gives the verdict: a violation counts more than what was not proven.
 func (r *Result) settle() {
+	if r.Inapplicable {
+		r.Verdict = check.Skipped
+		return
+	}
 	r.Verdict = check.Passed
 	if len(r.Reasons) > 0 {
 		r.Verdict = check.Inconclusive

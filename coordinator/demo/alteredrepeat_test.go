@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	"golang.org/x/sync/errgroup"
+
+	"github.com/lockstep-tx/lockstep/coordinator/bench/careless"
 )
 
 // transferRequest is what a client may change when it repeats a gid.
@@ -15,17 +17,12 @@ type transferRequest struct {
 	debit, credit     int
 }
 
-func (q transferRequest) script(gid, style string) *script {
-	service := carelessServices[q.service]
-	branch := func(id, name, account string, amount int) scriptedBranch {
-		b := scriptedBranch{ID: id, Name: name, Payload: map[string]any{service.accountField: account, service.amountField: amount}}
-		b.moveTo("lockstep://" + service.name + "/" + name)
-		return b
-	}
-	both := []scriptedBranch{branch(q.debitID, service.debit, q.payer, q.debit), branch(q.creditID, service.credit, q.payee, q.credit)}
-	s := &script{gid: gid, style: style, service: service, calls: []scriptedCall{{"execute", gid, both}}}
-	if style != styleExecute {
-		s.calls = []scriptedCall{{"begin", gid, both}, {"try", gid, both[:1]}, {"try", gid, both[1:]}, {Verb: "commit", Gid: gid}}
+func (q transferRequest) script(services []careless.Service, gid, style string) *careless.Script {
+	service := services[q.service]
+	both := []careless.Branch{service.Branch(q.debitID, service.Debit, q.payer, q.debit), service.Branch(q.creditID, service.Credit, q.payee, q.credit)}
+	s := &careless.Script{Gid: gid, Style: style, Service: service, Calls: []careless.Call{{Verb: "execute", Gid: gid, Branches: both}}}
+	if style != careless.StyleExecute {
+		s.Calls = []careless.Call{{Verb: "begin", Gid: gid, Branches: both}, {Verb: "try", Gid: gid, Branches: both[:1]}, {Verb: "try", Gid: gid, Branches: both[1:]}, {Verb: "commit", Gid: gid}}
 	}
 	return s
 }
@@ -39,15 +36,15 @@ var alterations = map[string]func(*transferRequest){
 	"another payee and id":    func(q *transferRequest) { q.payee, q.creditID = "kim", "04" },
 	"another amount":          func(q *transferRequest) { q.debit, q.credit = 9, 9 },
 	"a larger credit":         func(q *transferRequest) { q.credit += 10 },
-	"an overdraft":            func(q *transferRequest) { q.payer, q.debit = "eve", 2*carelessOpening },
+	"an overdraft":            func(q *transferRequest) { q.payer, q.debit = "eve", 2*careless.Opening },
 }
 
-func (r *carelessRun) sendAll(region string, scripts []*script, then func(*script)) {
+func (r *carelessRun) sendAll(region string, scripts []*careless.Script, then func(*careless.Script)) {
 	var clients errgroup.Group
 	clients.SetLimit(24)
 	for _, s := range scripts {
 		clients.Go(func() error {
-			r.sendCalls(region, s, s.calls)
+			r.SendCalls(r.t.Context(), region, s, s.Calls)
 			then(s)
 			return nil
 		})
@@ -56,13 +53,13 @@ func (r *carelessRun) sendAll(region string, scripts []*script, then func(*scrip
 }
 
 // commitAndLoseEast has east commit while west's coordinator is down. West's services get their confirms, but no record arrives.
-func (r *carelessRun) commitAndLoseEast(scripts []*script) {
+func (r *carelessRun) commitAndLoseEast(scripts []*careless.Script) {
 	west := *r.dev.running["west"]
 	noError(r.t, west[len(west)-1].kill())
 	*r.dev.running["west"] = west[:len(west)-1]
-	r.sendAll("east", scripts, func(s *script) {
-		if !s.isAcknowledged {
-			r.t.Errorf("%v: %s", s, s.answers)
+	r.sendAll("east", scripts, func(s *careless.Script) {
+		if !s.IsAcknowledged {
+			r.t.Errorf("%v: %s", s, s.Answers)
 		}
 	})
 	noError(r.t, r.dev.kill("east"))
@@ -73,34 +70,34 @@ func (r *carelessRun) commitAndLoseEast(scripts []*script) {
 
 func TestOneVersionOfAnAlteredRepeatIsPosted(t *testing.T) {
 	r := startCarelessRun(t, false)
-	var repeats []*script
-	for service := range carelessServices {
+	var repeats []*careless.Script
+	for service := range r.Services {
 		for _, accounts := range [][2]string{{"ann", "dan"}, {"eve", "dan"}, {"ann", "joe"}, {"eve", "joe"}} { // West is the home of eve and joe.
 			for name, alter := range alterations {
-				for _, style := range []string{styleExecute, styleBegin} {
+				for _, style := range []string{careless.StyleExecute, careless.StyleBegin} {
 					gid, amount := fmt.Sprintf("{bob}a%d", len(repeats)), 100+len(repeats)
 					request := transferRequest{service, "01", "02", accounts[0], accounts[1], amount, amount}
-					r.scripts = append(r.scripts, request.script(gid, styleExecute))
+					r.Scripts = append(r.Scripts, request.script(r.Services, gid, careless.StyleExecute))
 					alter(&request)
-					repeat := request.script(gid, style)
+					repeat := request.script(r.Services, gid, style)
 					if name != "" {
-						repeat.mistakes = []string{name}
+						repeat.Mistakes = []string{name}
 					}
 					repeats = append(repeats, repeat)
 				}
 			}
 		}
 	}
-	r.commitAndLoseEast(r.scripts)
+	r.commitAndLoseEast(r.Scripts)
 
-	r.sendAll("west", repeats, func(s *script) {
-		switch last := s.answers[len(s.answers)-1]; {
-		case s.isAcknowledged:
-		case len(s.mistakes) == 0:
-			t.Errorf("an identical repeat has not committed: %v: %s", s, s.answers)
+	r.sendAll("west", repeats, func(s *careless.Script) {
+		switch last := s.Answers[len(s.Answers)-1]; {
+		case s.IsAcknowledged:
+		case len(s.Mistakes) == 0:
+			t.Errorf("an identical repeat has not committed: %v: %s", s, s.Answers)
 		default: // Whatever the command answers, an operator's word must create no money.
-			out, err := r.operate("tx", "resolve", s.gid, "--commit", "--reason", "the client saw a commit", "--region", "west")
-			t.Logf("%s, %s, %s: %.150s: %.200s %.300v", s.gid, s.style, s.mistakes, last, out, err)
+			out, err := r.operate("tx", "resolve", s.Gid, "--commit", "--reason", "the client saw a commit", "--region", "west")
+			t.Logf("%s, %s, %s: %.150s: %.200s %.300v", s.Gid, s.Style, s.Mistakes, last, out, err)
 		}
 	})
 	r.returnEast()

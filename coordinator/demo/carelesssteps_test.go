@@ -11,6 +11,7 @@ import (
 
 	"google.golang.org/grpc/credentials/insecure"
 
+	"github.com/lockstep-tx/lockstep/coordinator/bench/careless"
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/peer"
 	"github.com/lockstep-tx/lockstep/region/failover/recovery"
@@ -18,20 +19,19 @@ import (
 )
 
 // interruptedScripts returns the calls of some careless clients. East is the home of ann, dan and kim, and west that of eve and joe.
-func interruptedScripts(service ledgerService) map[string][]scriptedCall {
-	call := func(verb, id, name, account string) scriptedCall {
-		b := scriptedBranch{ID: id, Name: name, Payload: map[string]any{service.accountField: account, service.amountField: 955}}
-		b.moveTo("lockstep://" + service.name + "/" + name)
-		return scriptedCall{Verb: verb, Branches: []scriptedBranch{b}}
+func interruptedScripts(service careless.Service) map[string][]careless.Call {
+	call := func(verb, id, name, account string) careless.Call {
+		b := service.Branch(id, name, account, 955)
+		return careless.Call{Verb: verb, Branches: []careless.Branch{b}}
 	}
-	debit := func(verb, account string) scriptedCall { return call(verb, "01", service.debit, account) }
-	credit := func(verb, account string) scriptedCall { return call(verb, "02", service.credit, account) }
-	begin, commit := scriptedCall{Verb: "begin"}, scriptedCall{Verb: "commit"}
-	return map[string][]scriptedCall{
+	debit := func(verb, account string) careless.Call { return call(verb, "01", service.Debit, account) }
+	credit := func(verb, account string) careless.Call { return call(verb, "02", service.Credit, account) }
+	begin, commit := careless.Call{Verb: "begin"}, careless.Call{Verb: "commit"}
+	return map[string][]careless.Call{
 		"begins twice, and tries another account": {
 			begin, debit("register", "kim"), debit("try", "eve"), credit("register", "dan"), credit("try", "dan"), begin, commit},
 		"starts again without a credit that it never tried": {
-			begin, call("register", "03", service.credit, "joe"),
+			begin, call("register", "03", service.Credit, "joe"),
 			begin, debit("register", "ann"), debit("try", "ann"), credit("register", "dan"), credit("try", "dan"), commit},
 		"tries the debit for two accounts": {
 			begin, debit("register", "kim"), debit("try", "kim"), debit("try", "eve"), credit("register", "joe"), credit("try", "joe"), commit},
@@ -40,16 +40,13 @@ func interruptedScripts(service ledgerService) map[string][]scriptedCall {
 }
 
 // addExecute adds a transfer with a mistake in its credit.
-func (r *carelessRun) addExecute(mistake string, makeIt func(credit *scriptedBranch)) *script {
-	service := carelessServices[0]
-	s := &script{gid: fmt.Sprintf("{bob}s%d", len(r.scripts)), style: styleExecute, service: service, mistakes: []string{mistake}, wasInterrupted: true}
-	debit := scriptedBranch{ID: "01", Payload: map[string]any{service.accountField: "eve", service.amountField: 7}}
-	credit := scriptedBranch{ID: "02", Payload: map[string]any{service.accountField: "dan", service.amountField: 7}}
-	debit.moveTo("lockstep://" + service.name + "/" + service.debit)
-	credit.moveTo("lockstep://" + service.name + "/" + service.credit)
+func (r *carelessRun) addExecute(mistake string, makeIt func(credit *careless.Branch)) *careless.Script {
+	service := r.Services[0]
+	s := &careless.Script{Gid: fmt.Sprintf("{bob}s%d", len(r.Scripts)), Style: careless.StyleExecute, Service: service, Mistakes: []string{mistake}, WasInterrupted: true}
+	debit, credit := service.Branch("01", service.Debit, "eve", 7), service.Branch("02", service.Credit, "dan", 7)
 	makeIt(&credit)
-	s.calls = []scriptedCall{{"execute", s.gid, []scriptedBranch{debit, credit}}}
-	r.scripts = append(r.scripts, s)
+	s.Calls = []careless.Call{{Verb: "execute", Gid: s.Gid, Branches: []careless.Branch{debit, credit}}}
+	r.Scripts = append(r.Scripts, s)
 	return s
 }
 
@@ -58,42 +55,35 @@ const unregisteredCredit = "lockstep://misspelled/earn"
 // sendUncancellableExecutes sends those whose cancel can never succeed at its own address.
 func (r *carelessRun) sendUncancellableExecutes() {
 	for _, region := range devRegions {
-		s := r.addExecute("another host name in "+region+", and a misspelled cancel", func(b *scriptedBranch) {
-			b.moveTo(strings.Replace(r.serviceURL(region, carelessServices[0]), "127.0.0.1", "localhost", 1) + "/earn")
+		s := r.addExecute("another host name in "+region+", and a misspelled cancel", func(b *careless.Branch) {
+			b.MoveTo(strings.Replace(r.Services[0].URLs[region], "127.0.0.1", "localhost", 1) + "/earn")
 			b.Cancel += "l"
 		})
-		r.sendCalls("east", s, s.calls)
-		r.await(s.gid+" has ended while its slot is in east", func() string {
+		r.SendCalls(r.t.Context(), "east", s, s.Calls)
+		r.await(s.Gid+" has ended while its slot is in east", func() string {
 			_, _, problem := r.outcomes()
 			return problem
 		})
 	}
-	s := r.addExecute("a misspelled participant, and no try", func(b *scriptedBranch) {
-		b.moveTo(unregisteredCredit)
+	s := r.addExecute("a misspelled participant, and no try", func(b *careless.Branch) {
+		b.MoveTo(unregisteredCredit)
 		b.Try = ""
 	})
-	r.sendCalls("east", s, s.calls)
+	r.SendCalls(r.t.Context(), "east", s, s.Calls)
 }
 
 // startMisspelledExecute returns once east has stored an Execute whose credit names an unregistered participant.
 func (r *carelessRun) startMisspelledExecute(all *sync.WaitGroup) {
-	s := r.addExecute("a misspelled participant", func(b *scriptedBranch) { b.moveTo(unregisteredCredit) })
-	all.Go(func() { r.sendCalls("east", s, s.calls) })
+	s := r.addExecute("a misspelled participant", func(b *careless.Branch) { b.MoveTo(unregisteredCredit) })
+	all.Go(func() { r.SendCalls(r.t.Context(), "east", s, s.Calls) })
 	// East must fail soon, because it stores the failed try after half a second.
 	for deadline := time.Now().Add(time.Minute); ; time.Sleep(5 * time.Millisecond) {
-		_, answer := r.send(http.MethodGet, "http://"+r.addresses["east http"]+"/api/dtmsvr/query?gid="+url.QueryEscape(s.gid), nil)
+		_, answer := r.Send(r.t.Context(), http.MethodGet, "http://"+r.addresses["east http"]+"/api/dtmsvr/query?gid="+url.QueryEscape(s.Gid), nil)
 		if strings.Contains(answer, unregisteredCredit) {
 			return
 		} else if time.Now().After(deadline) {
-			r.t.Fatalf("east has not stored %s: %s", s.gid, answer)
+			r.t.Fatalf("east has not stored %s: %s", s.Gid, answer)
 		}
-	}
-}
-
-func (r *carelessRun) sendCalls(region string, s *script, calls []scriptedCall) {
-	for _, call := range calls {
-		status, answer := r.call(region, s, call)
-		r.noteAnswer(s, call, status, answer)
 	}
 }
 
@@ -101,7 +91,7 @@ func (r *carelessRun) sendCalls(region string, s *script, calls []scriptedCall) 
 // That transaction must end without an operator.
 func (r *carelessRun) rebuildLate() {
 	const gid = "{bob}late"
-	try := recovery.Try{Participant: carelessServices[0].name, Gid: gid, Branch: "01", State: recovery.Tried, Account: "eve"}
+	try := recovery.Try{Participant: r.Services[0].Name, Gid: gid, Branch: "01", State: recovery.Tried, Account: "eve"}
 	rebuilt, _, err := recovery.Doubt(gid, []recovery.Try{try}, time.Now().UnixMilli(), uint64(slot.Initial(1).Next(2)))
 	noError(r.t, err)
 	peers := peer.NewClient(insecure.NewCredentials())
@@ -123,21 +113,21 @@ func TestAFailoverAtAnyStepOfACarelessScriptLeavesNothingHalfPosted(t *testing.T
 	r.sendUncancellableExecutes()
 	var before, after, executes sync.WaitGroup
 	hasFailedOver := make(chan struct{})
-	for _, service := range carelessServices {
+	for _, service := range r.Services {
 		for mistake, calls := range interruptedScripts(service) {
 			for step := range len(calls) + 1 {
-				s := &script{gid: fmt.Sprintf("{bob}s%d", len(r.scripts)), style: styleDTM, service: service, wasInterrupted: true,
-					mistakes: []string{mistake, fmt.Sprint("east fails before call ", step)}}
+				s := &careless.Script{Gid: fmt.Sprintf("{bob}s%d", len(r.Scripts)), Style: careless.StyleDTM, Service: service, WasInterrupted: true,
+					Mistakes: []string{mistake, fmt.Sprint("east fails before call ", step)}}
 				for _, call := range calls {
-					call.Gid = s.gid
-					s.calls = append(s.calls, call)
+					call.Gid = s.Gid
+					s.Calls = append(s.Calls, call)
 				}
-				r.scripts = append(r.scripts, s)
-				before.Go(func() { r.sendCalls("east", s, s.calls[:step]) })
+				r.Scripts = append(r.Scripts, s)
+				before.Go(func() { r.SendCalls(r.t.Context(), "east", s, s.Calls[:step]) })
 				after.Go(func() {
 					select {
 					case <-hasFailedOver:
-						r.sendCalls("west", s, s.calls[step:])
+						r.SendCalls(r.t.Context(), "west", s, s.Calls[step:])
 					case <-t.Context().Done():
 					}
 				})

@@ -1,6 +1,7 @@
 package demo
 
 import (
+	"encoding/json"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -9,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/lockstep-tx/lockstep/coordinator/bench/careless"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
@@ -16,29 +18,24 @@ import (
 func TestTxEndEndsAHalfPostedTransaction(t *testing.T) {
 	t.Setenv("LOCKSTEP_SKIP_COMMIT_CHECKS", "true")
 	r := startCarelessRun(t, false)
-	credits, points := carelessServices[0], carelessServices[1]
-	branch := func(service ledgerService, id, name, account string, amount int) scriptedBranch {
-		b := scriptedBranch{ID: id, Name: name, Payload: map[string]any{service.accountField: account, service.amountField: amount}}
-		b.moveTo("lockstep://" + service.name + "/" + name)
-		return b
-	}
-	send := func(service ledgerService, verb, gid string, branches ...scriptedBranch) {
+	credits, points := r.Services[0], r.Services[1]
+	send := func(service careless.Service, verb, gid string, branches ...careless.Branch) {
 		t.Helper()
 		r.await(verb+" of "+gid+" is answered", func() string {
-			if status, answer := r.call("east", &script{service: service}, scriptedCall{verb, gid, branches}); status != 200 {
+			if status, answer := r.Call(r.t.Context(), "east", &careless.Script{Service: service}, careless.Call{Verb: verb, Gid: gid, Branches: branches}); status != 200 {
 				return answer
 			}
 			return ""
 		})
 	}
-	execute := func(gid string, amount int, mistake func(debit, credit *scriptedBranch)) {
-		debit, credit := branch(credits, "debit", "spend", "ann", amount), branch(credits, "credit", "earn", "eve", amount)
+	execute := func(gid string, amount int, mistake func(debit, credit *careless.Branch)) {
+		debit, credit := credits.Branch("debit", "spend", "ann", amount), credits.Branch("credit", "earn", "eve", amount)
 		mistake(&debit, &credit)
 		send(credits, "execute", gid, debit, credit)
 	}
 	commitWithoutDebit := func(gid, payer, payee string, amount int) {
-		credit := branch(points, "credit", "award", payee, amount)
-		send(points, "begin", gid, branch(points, "debit", "send", payer, amount), credit)
+		credit := points.Branch("credit", "award", payee, amount)
+		send(points, "begin", gid, points.Branch("debit", "send", payer, amount), credit)
 		send(points, "try", gid, credit)
 		send(points, "commit", gid)
 	}
@@ -52,19 +49,19 @@ func TestTxEndEndsAHalfPostedTransaction(t *testing.T) {
 		t.Helper()
 		run(succeeds, want, append([]string{"tx", "end", "--reason", "test"}, args...)...)
 	}
-	misspell := func(_, credit *scriptedBranch) {
+	misspell := func(_, credit *careless.Branch) {
 		credit.Confirm = strings.Replace(credit.Confirm, "confirm", "comfirm", 1)
 	}
 	execute("{ann}typo", 1, misspell)
-	execute("{eve}other", 2, func(debit, credit *scriptedBranch) { credit.Confirm = debit.Confirm })
-	execute("{ann}swapped", 4, func(debit, _ *scriptedBranch) { debit.Confirm, debit.Cancel = debit.Cancel, debit.Confirm })
+	execute("{eve}other", 2, func(debit, credit *careless.Branch) { credit.Confirm = debit.Confirm })
+	execute("{ann}swapped", 4, func(debit, _ *careless.Branch) { debit.Confirm, debit.Cancel = debit.Cancel, debit.Confirm })
 	execute("{ann}refund", 8, misspell)
 	execute("{eve}file", 16, misspell)
 	commitWithoutDebit("{ann}untried", "ann", "eve", 32)
-	commitWithoutDebit("{ann}unfunded", "bob", "dan", 3*carelessOpening)
-	spent := []scriptedBranch{branch(points, "debit", "send", "dan", 2*carelessOpening), branch(points, "credit", "award", "joe", 2*carelessOpening)}
+	commitWithoutDebit("{ann}unfunded", "bob", "dan", 3*careless.Opening)
+	spent := []careless.Branch{points.Branch("debit", "send", "dan", 2*careless.Opening), points.Branch("credit", "award", "joe", 2*careless.Opening)}
 	r.await("dan has the unfunded credit", func() string {
-		if _, balances := r.send(http.MethodGet, r.serviceURL("east", points)+"/balances", nil); !strings.Contains(balances, `"dan":4000000`) {
+		if _, balances := r.Send(r.t.Context(), http.MethodGet, points.URLs["east"]+"/balances", nil); !strings.Contains(balances, `"dan":4000000`) {
 			return balances
 		}
 		return ""
@@ -89,15 +86,17 @@ func TestTxEndEndsAHalfPostedTransaction(t *testing.T) {
 	end(false, "no pending call", "{ann}typo", "--void")
 	end(false, "cannot be voided", "{ann}refund", "--void", "--branch", "debit")
 	// A failover blocks an account that lacks a committed branch.
-	blocks := r.serviceURL("west", credits) + "/lockstep/blocks"
+	blocks := credits.URLs["west"] + "/lockstep/blocks"
 	block := map[string]any{"slot": slot.Of("eve"), "epoch": 102, "gid": "{ann}refund", "branch": "credit", "path": "/earn/confirm", "payload": []byte(`{"user":"eve","amount":8}`)}
-	if status, answer := r.send(http.MethodPost, blocks, r.encode(block)); status != http.StatusOK {
+	body, err := json.Marshal(block)
+	noError(t, err)
+	if status, answer := r.Send(r.t.Context(), http.MethodPost, blocks, body); status != http.StatusOK {
 		t.Fatal(answer)
 	}
 	for range 2 {
 		end(true, `branch "credit" of "{ann}refund-compensation-1" is posted in east and west`, "{ann}refund", "--void")
 	}
-	if _, answer := r.send(http.MethodGet, blocks, nil); strings.Contains(answer, "eve") {
+	if _, answer := r.Send(r.t.Context(), http.MethodGet, blocks, nil); strings.Contains(answer, "eve") {
 		t.Errorf("the account is still blocked: %s", answer)
 	}
 	end(false, "it has a void branch", "{ann}refund", "--post")
@@ -111,7 +110,7 @@ func TestTxEndEndsAHalfPostedTransaction(t *testing.T) {
 	end(false, "below_min", "{ann}unfunded", "--post")
 	end(false, "stays stopped and listed", "{ann}unfunded", "--void")
 	run(true, "{ann}unfunded-compensation-1", "tx", "list", "--status", "stopped")
-	back := []scriptedBranch{branch(points, "debit", "send", "joe", 2*carelessOpening), branch(points, "credit", "award", "dan", 2*carelessOpening)}
+	back := []careless.Branch{points.Branch("debit", "send", "joe", 2*careless.Opening), points.Branch("credit", "award", "dan", 2*careless.Opening)}
 	send(points, "execute", "{joe}back", back...)
 	r.await("the compensation commits", func() string {
 		if out, err := r.operate("tx", "end", "{ann}unfunded", "--void", "--reason", "test"); err != nil {

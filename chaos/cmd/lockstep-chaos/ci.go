@@ -10,8 +10,8 @@ import (
 	"github.com/lockstep-tx/lockstep/chaos/scenario"
 )
 
-// participantSet has two kills, three faults of branch calls, a partition, a handover and a region loss. It needs no server or privilege.
-var participantSet = []string{"P1", "P5", "M1", "M23", "N14", "N8", "O3", "O3-forced"}
+// participantSet has two kills, three faults of branch calls, a careless client, a partition, a handover and a region loss. It needs no server or privilege.
+var participantSet = []string{"P1", "P5", "M1", "M23", "N14", "careless", "N8", "O3", "O3-forced"}
 
 type ciCmd struct {
 	Topology string        `help:"Topology file, as init writes it. Defaults to ${default}." default:"lockstep-chaos.yaml" placeholder:"FILE"`
@@ -22,7 +22,7 @@ type ciCmd struct {
 	Without  []string      `help:"Exclude these scenarios." placeholder:"ID"`
 	Bin      string        `help:"Directory of the lockstep binary. Defaults to this program's directory." type:"path"`
 	DB       string        `help:"Server on which the participants' databases are created. Defaults to SQLite files." name:"db" placeholder:"postgres://…|mysql://…"`
-	Survive  survivalMode  `help:"With region: replace the manual failover O3-forced with O3-unattended, which runs under lockstep serve --survive region." placeholder:"region"`
+	Survive  survivalMode  `help:"With region: replace the manual failover O3-forced with O3-unattended, and run that and the careless client under lockstep serve --survive region." placeholder:"region"`
 }
 
 // Run runs the participant set, and stops at the first violation.
@@ -36,15 +36,18 @@ func (c *ciCmd) Run(ctx context.Context, out io.Writer) error {
 		run.Scenario = c.Scenario
 	}
 	if c.Survive != "" {
-		run.Scenario, run.Without = withUnattendedLoss(run.Scenario), withUnattendedLoss(run.Without)
+		run.Scenario, run.Without = underSurvival(run.Scenario), underSurvival(run.Without)
 	}
 	return run.Run(ctx, out)
 }
 
-func withUnattendedLoss(ids []string) []string {
+func underSurvival(ids []string) []string {
 	ids = slices.Clone(ids)
 	if i := slices.Index(ids, "O3-forced"); i >= 0 {
 		ids[i] = scenario.Unattended().ID
+	}
+	if i := slices.Index(ids, scenario.Careless().ID); i >= 0 {
+		ids[i] = scenario.CarelessSurviving().ID
 	}
 	return ids
 }

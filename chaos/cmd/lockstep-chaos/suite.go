@@ -256,6 +256,9 @@ func (listCmd) Run(out io.Writer) error {
 	}
 	unattended, pairs := scenario.Unattended(), scenario.UnattendedPairs()
 	describe(out, "ci --survive region; ", &unattended)
+	careless, surviving := scenario.Careless(), scenario.CarelessSurviving()
+	describe(out, "ci; ", &careless)
+	describe(out, "ci --survive region; ", &surviving)
 	describe(out, "only when named; ", &pairs)
 	fmt.Fprintf(out, "%-14s the drift sweep, which injects each class of drift and measures recall: %s\n", sweepID, strings.Join(sweep.IDs(), " "))
 	fmt.Fprintf(out, "--profile production: %s %s\n", strings.Join(productionIDs(), " "), sweepID)
@@ -279,7 +282,11 @@ func describe(out io.Writer, set string, s *scenario.Scenario) {
 	if f, ok := s.Fault.(interface{ Needs() error }); ok && f.Needs() != nil {
 		needs += "; this machine cannot run it, see lockstep-chaos doctor"
 	}
-	fmt.Fprintf(out, "%-14s %s (%s%s; requires checkers %s%s)\n", s.ID, s.Title, set, s.Fault.Name(), strings.Join(s.Arms, " "), needs)
+	name := "no fault"
+	if s.Fault != nil {
+		name = s.Fault.Name()
+	}
+	fmt.Fprintf(out, "%-14s %s (%s%s; requires checkers %s%s)\n", s.ID, s.Title, set, name, strings.Join(s.Arms, " "), needs)
 }
 
 type checkCmd struct {

@@ -1,0 +1,18 @@
+"""Creates the tables, with one row of stock in east."""
+
+import os
+import sqlite3
+import sys
+
+with sqlite3.connect(os.environ["STOCK_DATABASE"]) as db:
+    if not db.execute("SELECT 1 FROM sqlite_master WHERE name = 'Stock'").fetchone():
+        db.executescript("""
+            CREATE TABLE warehouse (id integer PRIMARY KEY);
+            INSERT INTO warehouse VALUES (1);
+            CREATE TABLE Stock (
+                warehouse integer NOT NULL DEFAULT 1 REFERENCES warehouse, item integer NOT NULL,
+                onHand bigint NOT NULL, code text NOT NULL UNIQUE, note text,
+                PRIMARY KEY (item));
+        """)
+        if sys.argv[1] == "east":
+            db.execute("INSERT INTO Stock VALUES (1, 7, 1250, 'C7', NULL)")
