@@ -14,14 +14,22 @@ import (
 
 // Read presents the tables as a double-entry ledger, so that the suite's checkers apply unchanged.
 // Balances and held amounts come from the author's table, and transfers from lockstep_entry. Without a column for them, so do the held amounts.
-func (t Tables) Read(ctx context.Context, region string) (check.Book, error) {
-	b := book{Book: check.Book{Region: region}, tables: t, debits: map[string]int64{}, holds: map[string]int64{}}
-	err := t.snapshot(ctx, func(tx *sql.Tx) (err error) {
-		b.Rows, err = t.barrierRows(ctx, tx)
-		return errors.Join(err,
-			t.each(ctx, tx, "SELECT gid, branch_id, account, amount, currency, debit, state FROM lockstep_entry ORDER BY gid, branch_id", b.scanEntry),
-			t.each(ctx, tx, "SELECT {id}, coalesce({available}, 0), coalesce({held}, 0) FROM {accounts}", b.scanAccount))
+func (t Tables) Read(ctx context.Context, region string) (b check.Book, err error) {
+	err = t.snapshot(ctx, func(tx *sql.Tx) (err error) {
+		if b, err = t.readLedger(ctx, tx); err == nil {
+			b.Rows, err = t.barrierRows(ctx, tx)
+		}
+		return err
 	})
+	b.Region = region
+	return b, err
+}
+
+func (t Tables) readLedger(ctx context.Context, tx *sql.Tx) (check.Book, error) {
+	b := book{tables: t, debits: map[string]int64{}, holds: map[string]int64{}}
+	err := errors.Join(
+		t.each(ctx, tx, "SELECT gid, branch_id, account, amount, currency, debit, state FROM lockstep_entry ORDER BY gid, branch_id", b.scanEntry),
+		t.each(ctx, tx, "SELECT {id}, coalesce({available}, 0), coalesce({held}, 0) FROM {accounts}", b.scanAccount))
 	return b.Book, err
 }
 

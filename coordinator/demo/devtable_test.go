@@ -1,0 +1,79 @@
+package demo
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/lockstep-tx/lockstep/participants/sqldb"
+)
+
+const stockTopology = "../../chaos/cmd/lockstep-chaos/testdata/stock/topology.yaml"
+
+func TestDevRefusesOnlyUnknownKeys(t *testing.T) {
+	_, err := loadServices("../../participants/sidecar/topology.yaml")
+	noError(t, err)
+	file := filepath.Join(t.TempDir(), "topology.yaml")
+	noError(t, os.WriteFile(file, []byte("participant: {command: [x], ready: /, account_field: a, placment: shared}"), 0o600))
+	if _, err := loadServices(file); err == nil || !strings.Contains(err.Error(), `line 1: unknown key "placment"`) {
+		t.Errorf("a misspelled key: %v", err)
+	}
+}
+
+func TestDevRefusesAWrongDatabase(t *testing.T) {
+	t.Chdir(t.TempDir())
+	for flags, want := range map[string]string{
+		"sqlite:a":                       "write east=sqlite:FILE",
+		"north=sqlite:a":                 "none of east, west",
+		"east=sqlite:a\neast=sqlite:b":   "exactly one",
+		"east=sqlite:a\nwest=sqlite:./a": "the same address",
+		"cards.west=sqlite:b":            "has used another database",
+	} {
+		d := dev{DevConfig: DevConfig{DB: flags}, services: []service{{Name: "cards"}}, state: devState{Databases: map[string]devDatabase{"cards.west": {}}}}
+		if err := d.chooseDatabases(t.Context()); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%q: %v", flags, err)
+		}
+	}
+}
+
+func TestDevKeepsATeamsDataUnlessAskedToEraseIt(t *testing.T) {
+	lockstep, _, _ := programs(t)
+	d, dir := new(dev), filepath.Join(t.TempDir(), "dev")
+	_, stop := startDev(t, d, DevConfig{Lockstep: lockstep, Dir: dir, Topology: stockTopology, DB: "east=sqlite:" + filepath.Join(t.TempDir(), "own.db")})
+	stop = sync.OnceFunc(stop)
+	defer stop()
+	query := func(region, statement string) (value string) {
+		t.Helper()
+		address, _ := d.database(d.services[0], region)
+		db, _, err := sqldb.Open(t.Context(), address)
+		noError(t, err)
+		noError(t, errors.Join(db.QueryRowContext(t.Context(), statement).Scan(&value), db.Close()))
+		return value
+	}
+	for _, region := range devRegions {
+		query(region, "INSERT INTO warehouse VALUES (2) RETURNING id")
+		query(region, "UPDATE Stock SET note = 'unlisted' RETURNING note")
+	}
+	if _, err := AskDev(t.Context(), dir, DevRequest{Region: "east", EraseDisks: true}); err == nil || !strings.Contains(err.Error(), "did not create") {
+		t.Fatalf("erasing the team's database: %v", err)
+	}
+	requests := []DevRequest{{Region: "east", AtRisk: "allow"}, {Region: "east", Return: true}}
+	kept := map[string]string{"east": "C7 unlisted 2", "west": "C7 unlisted 2"}
+	if !testing.Short() {
+		requests = append(requests, DevRequest{Region: "west", AtRisk: "allow", EraseDisks: true}, DevRequest{Region: "west", Return: true})
+		kept["west"] = "C7 1"
+	}
+	for _, request := range requests {
+		_, err := AskDev(t.Context(), dir, request)
+		noError(t, err)
+	}
+	stop()
+	for region, want := range kept {
+		if got := query(region, "SELECT concat_ws(' ', code, note, (SELECT count(*) FROM warehouse)) FROM Stock"); got != want {
+			t.Errorf("%s has %q, want %q", region, got, want)
+		}
+	}
+}
