@@ -52,6 +52,9 @@ func (w *world) read(ctx context.Context) (*reading, error) {
 		if r.books[i], err = w.readBook(ctx, i); err != nil {
 			return nil, err
 		}
+	}
+	r.dropReservations()
+	for i := range r.books {
 		r.by[i] = indexOf(&r.books[i])
 	}
 	return r, nil

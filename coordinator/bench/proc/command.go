@@ -65,8 +65,7 @@ func databasePlaceholders(address string) ([]string, error) {
 		if strings.HasPrefix(u.Scheme, "postgres") {
 			engine, port = "postgresql", "5432"
 		}
-		u.Scheme = engine
-		address = u.String()
+		address = engine + address[len(u.Scheme):]
 	}
 	password, _ := u.User.Password()
 	query := u.Query()

@@ -10,9 +10,9 @@ with sqlite3.connect(os.environ["STOCK_DATABASE"]) as db:
             CREATE TABLE warehouse (id integer PRIMARY KEY);
             INSERT INTO warehouse VALUES (1);
             CREATE TABLE Stock (
-                warehouse integer NOT NULL DEFAULT 1 REFERENCES warehouse, item integer NOT NULL,
-                onHand bigint NOT NULL, code text NOT NULL UNIQUE, note text,
-                PRIMARY KEY (item));
+                warehouse integer NOT NULL REFERENCES warehouse, item integer NOT NULL,
+                onHand decimal(12, 2) NOT NULL CHECK (onHand >= 0), code text NOT NULL UNIQUE, note text,
+                PRIMARY KEY (warehouse, item));
         """)
         if sys.argv[1] == "east":
-            db.execute("INSERT INTO Stock VALUES (1, 7, 1250, 'C7', NULL)")
+            db.execute("INSERT INTO Stock VALUES (1, 7, 12.5, 'C7', NULL)")

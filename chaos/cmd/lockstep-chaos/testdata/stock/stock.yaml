@@ -1,9 +1,9 @@
 table: Stock
-id: item
+id: [warehouse, item]
 account_field: item
 columns:
-  onHand: {min: 0}
+  onHand: {type: decimal, scale: 2, min: 0}
   code: {type: text}
 branches:
-  take: {try: {onHand: -payload.kilos}}
-  put: {confirm: {onHand: payload.kilos}}
+  take: {try: {onHand: -decimal(payload.kilos)}}
+  put: {confirm: {onHand: decimal(payload.kilos)}}

@@ -8,13 +8,13 @@ participant:
     "--listen={listen}", "--coordinator={coordinator}", "--participant={participant}"]
   ready: /readyz
   account_field: item
-  account_id: "{n}"
+  account_id: "1,{n}"
   first_number: 100
-  scale: 0
+  scale: 2
   pay: {try: /take/try, confirm: /take/confirm, cancel: /take/cancel}
   receive: {try: /put/try, confirm: /put/confirm, cancel: /put/cancel}
-  payload: '{"item":"{account}","kilos":{amount}}'
+  payload: '{"item":"{account}","kilos":"{amount}"}'
   open_path: /accounts
   open: '{"id":"{account}","row":{"onHand":{amount},"code":"C{n}"}}'
   balances: /balances
-  replicated: {table: Stock, id: [item], available: onHand}
+  replicated: {table: Stock, id: [warehouse, item], available: onHand}
