@@ -53,3 +53,12 @@ func TestMembersAreJudgedFromStoredEvidence(t *testing.T) {
 		}
 	}
 }
+
+func TestAHoldIsFoundWithoutAHeldColumn(t *testing.T) {
+	var r Result
+	states := States{"7": {Postings: "5/9"}, "8": {Postings: "5/0"}}
+	bound(look(&Evidence{Members: []Participant{{Regions: Comparison{states}}}}), &r)
+	if r.Count != 1 {
+		t.Errorf("the violations are %q", r.Violations)
+	}
+}
