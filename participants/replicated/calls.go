@@ -74,7 +74,7 @@ func (a *account) repeatFolded(ctx context.Context, e entry) error {
 		return databaseError{fmt.Errorf("read the barrier rows of branch %s of %s: %w", e.Branch, e.Gid, err)}
 	}
 	if ops[barrier.OpConfirm] == "" {
-		return fmt.Errorf("%w: already_committed: this branch was confirmed before, and its details have expired; it was not run again", barrier.ErrRefused)
+		return fmt.Errorf("%w: %w: this branch was confirmed before, and its details have expired; it was not run again", barrier.ErrRefused, barrier.Cause("already_committed"))
 	}
 	return nil
 }

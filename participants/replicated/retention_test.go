@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/region/arbiter/arbitertest"
 	"github.com/lockstep-tx/lockstep/region/history"
 )
@@ -41,6 +42,9 @@ func TestACompactedBranchNeverRunsAgain(t *testing.T) {
 		wantRows(1, 1)
 
 		wantError(t, east.ownTry("paid", 100), 409, "already_committed")
+		if cause := barrier.CauseOf(east.ownTry("paid", 100)); cause != "already_committed" {
+			t.Errorf("a client would take the cause %q for a refusal", cause)
+		}
 		wantError(t, east.ownTry("cancelled", 1), 409, "already cancelled")
 		wantError(t, east.ownTry("untried", 1), 409, "already cancelled")
 		east.do("paid", 100, "apply")
