@@ -46,10 +46,15 @@ lockstep-chaos: ## bin/lockstep-chaos, which makes faults and runs the chaos sui
 
 DIST_ARCH ?= $(shell $(GO) env GOARCH)
 DIST_JAVA ?= true
+DIST_CLIENTS ?= true
 
 .PHONY: dist
-dist: ## archives, Debian packages and OCI images in dist/, for DIST_ARCH (such as amd64,arm64), and the starter as a Maven repository
-	$(GO) -C deploy/internal/dist run . -root $(CURDIR) -version $(VERSION) -arch $(DIST_ARCH) -java=$(DIST_JAVA)
+dist: ## archives, Debian packages and OCI images in dist/, for DIST_ARCH (such as amd64,arm64), the starter as a Maven repository, and the client libraries
+	$(GO) -C deploy/internal/dist run . -root $(CURDIR) -version $(VERSION) -arch $(DIST_ARCH) -java=$(DIST_JAVA) -clients=$(DIST_CLIENTS)
+
+.PHONY: clients
+clients: ## only the Python wheel and the npm package, in dist/
+	participants/clients/build.sh $(VERSION) dist
 
 DEMO_DB := $(if $(DB), --db "$$LOCKSTEP_TEST_$(if $(filter postgres,$(DB)),POSTGRES,MYSQL)_URL")
 DEMO_KAFKA := $(if $(filter real,$(KAFKA)), --kafka "$$LOCKSTEP_TEST_KAFKA_URL")
@@ -137,7 +142,7 @@ test-full: ## make test, plus mutants, DTM under chaos, Spin and the long server
 test test-full: devctl
 	@echo "make $@: lint and compatibility checks, then the tests with these servers:"
 	@bin/devctl plan
-	@bin/devctl run -- $(MAKE) --no-print-directory -j1 lint compat $(if $(filter test,$@),with-servers,java-with-servers with-servers-full)
+	@bin/devctl run -- $(MAKE) --no-print-directory -j1 lint compat test-clients $(if $(filter test,$@),with-servers,java-with-servers with-servers-full)
 
 # These two need the servers' LOCKSTEP_TEST_* variables. In with-servers each test runs once.
 # The deployments of coordinator/e2e run alone. Beside another package they get too little CPU time to keep their leases and deadlines.
@@ -183,6 +188,10 @@ java-with-servers: test-programs
 	$(MVN) -f participants/java/pom.xml install
 	$(MVN) -f participants/java/plan-example/pom.xml compile
 	@$(GOTEST) -tags servers,infra -run TestExample ./chaos/internal/javatest
+
+.PHONY: test-clients
+test-clients: test-programs ## the Python and TypeScript libraries, installed outside the checkout, and the Django example in two regions
+	@PATH="$(TEST_BIN):$$PATH" participants/clients/test.sh
 
 .PHONY: test-databases
 test-databases: test-programs ## commit transactions on MySQL 8.4, Redis Cluster, PgBouncer and PostgreSQL 18; installs them, and needs Debian and micromamba

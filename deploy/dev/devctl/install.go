@@ -25,6 +25,8 @@ type installed struct {
 	npm, chromium            string // to lint and test the console
 	haproxy                  string // the load balancer of the two-region tutorial
 	shellcheck               string
+	openssl                  string // for the certificate in the client libraries' tests
+	venv                     bool   // Python can create an environment with pip
 	jars                     bool   // Kafka's, in the cache
 	docker                   string // where an engine answers: then nothing above is needed
 }
@@ -62,6 +64,8 @@ func find() installed {
 	have.npm, have.chromium = program("npm", "/usr/bin"), program("chromium", "/usr/bin")
 	have.shellcheck = program("shellcheck", "/usr/bin")
 	have.haproxy = program("haproxy", "/usr/sbin")
+	have.openssl = program("openssl", "/usr/bin")
+	have.venv = exec.Command("python3", "-c", "import ensurepip").Run() == nil
 	have.jars = haveJars()
 	return have
 }
@@ -124,6 +128,12 @@ func (h installed) missing() []string {
 	}
 	if h.haproxy == "" {
 		pkgs = append(pkgs, "haproxy")
+	}
+	if h.openssl == "" {
+		pkgs = append(pkgs, "openssl")
+	}
+	if !h.venv {
+		pkgs = append(pkgs, "python3-venv")
 	}
 	return pkgs
 }

@@ -16,7 +16,7 @@ type file struct {
 }
 
 func (r release) archive() ([]byte, error) {
-	files, err := manual(r.name())
+	files, err := r.manual(r.name())
 	if err != nil {
 		return nil, err
 	}

@@ -13,7 +13,7 @@ import (
 
 // deb builds a package that starts and restarts nothing, because operators upgrade one coordinator at a time.
 func (r release) deb() ([]byte, error) {
-	all, err := manual("/usr/share/lockstep")
+	all, err := r.manual("/usr/share/lockstep")
 	if err != nil {
 		return nil, err
 	}

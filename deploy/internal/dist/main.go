@@ -1,4 +1,4 @@
-// Command dist builds the release files: an archive, a Debian package and an OCI image for each architecture, and a Maven repository.
+// Command dist builds the release files: an archive, a Debian package and an OCI image for each architecture, and the client libraries.
 // It is a separate module to keep the packaging libraries out of Lockstep's dependencies.
 package main
 
@@ -26,7 +26,9 @@ type release struct {
 	committed     time.Time // the time of every file
 	bin           string    // directory of the built programs
 	caBundle      string
-	java          bool // include the Spring Boot starter
+	java          bool     // include the Spring Boot starter
+	clients       bool     // include the wheel and the npm package
+	clientFiles   []string // their paths, once they are built
 }
 
 func main() {
@@ -37,8 +39,9 @@ func main() {
 	arches := flag.String("arch", "amd64", "comma-separated Go architectures")
 	caBundle := flag.String("ca-bundle", "/etc/ssl/certs/ca-certificates.crt", "CA certificates for the image")
 	java := flag.Bool("java", true, "include the Spring Boot starter, which needs a JDK and Maven")
+	clients := flag.Bool("clients", true, "include the wheel and the npm package, which need Python 3 and npm")
 	flag.Parse()
-	if err := run(*root, *out, strings.Split(*arches, ","), release{version: *version, caBundle: *caBundle, java: *java}); err != nil {
+	if err := run(*root, *out, strings.Split(*arches, ","), release{version: *version, caBundle: *caBundle, java: *java, clients: *clients}); err != nil {
 		log.Fatal("dist: ", err)
 	}
 }
@@ -66,6 +69,11 @@ func run(root, out string, arches []string, r release) (err error) {
 	if err := os.MkdirAll(out, 0o755); err != nil {
 		return err
 	}
+	if r.clients {
+		if r.clientFiles, err = r.buildClients(); err != nil {
+			return err
+		}
+	}
 	return r.writeAll(out, arches)
 }
 
@@ -83,6 +91,11 @@ func (r release) writeAll(out string, arches []string) error {
 		sums = fmt.Appendf(sums, "%x  %s\n", sha256.Sum256(data), name)
 		log.Print(filepath.Join(out, name))
 		return nil
+	}
+	for _, built := range r.clientFiles {
+		if err := write(filepath.Base(built), func() ([]byte, error) { return os.ReadFile(built) }); err != nil {
+			return err
+		}
 	}
 	if r.java {
 		if err := write(r.mavenName()+".tar.gz", r.maven); err != nil {
@@ -128,12 +141,16 @@ func (r release) binaries(dir string, packages []string) (files []file) {
 	return files
 }
 
-// manual places the documentation and the deployment files in dir. It keeps their layout, so that links work.
-func manual(dir string) (files []file, _ error) {
+// manual places the documentation, the deployment files, the examples and the client libraries in dir. It keeps their layout, so that links work.
+func (r release) manual(dir string) (files []file, _ error) {
 	list, err := output("git", "ls-files", "README.md", "LICENSE", "docs", "coordinator/bench/README.md", ":!*.go",
-		"deploy/compose", "deploy/config", "deploy/example", "deploy/helm", "deploy/monitoring", "deploy/systemd")
+		"deploy/compose", "deploy/config", "deploy/example", "deploy/helm", "deploy/monitoring", "deploy/systemd",
+		"participants/sidecar", "participants/java/plan-example", "participants/clients/python", "participants/clients/typescript", ":!participants/clients/*/tests/*")
 	for name := range strings.SplitSeq(list, "\n") {
 		files = append(files, file{name: path.Join(dir, name), source: name, mode: 0o644})
+	}
+	for _, built := range r.clientFiles {
+		files = append(files, file{name: path.Join(dir, "dist", filepath.Base(built)), source: built, mode: 0o644})
 	}
 	return files, err
 }
