@@ -22,3 +22,21 @@ cp "$clients"/../sidecar/typescript/{*.ts,package.json,tsconfig*.json} .
 npm install --loglevel=error --prefer-offline --no-audit --no-fund --ignore-scripts ./packages/lockstep-tx-client-1.2.3-rc.1.tgz
 node_modules/.bin/tsc --project tsconfig.build.json
 node --test --test-reporter=spec dist/*.test.js
+
+# Both libraries then call real coordinators and sidecars, which must be in PATH.
+cp -R "$clients"/../sidecar/django/* .
+pip install --quiet --disable-pip-version-check --no-compile -r requirements.txt
+timeout 10m lockstep dev --topology topology.yaml >dev.log &
+dev=$!
+trap 'if kill "$dev"; then wait; fi; rm -rf "$work"' EXIT
+until [[ -f .lockstep-dev/env ]]; do
+  kill -0 "$dev"
+  sleep 0.2
+done
+# shellcheck source=/dev/null
+. .lockstep-dev/env
+export DATABASE_URL=sqlite:///.lockstep-dev/east/cards.db
+export COORDINATOR_URLS=$EAST_HTTP,$WEST_HTTP SIDECAR_URLS=$EAST_SERVICE_CARDS,$WEST_SERVICE_CARDS
+python manage.py makemigrations --check
+node --test-reporter=spec dist/live.js
+python manage.py test cards

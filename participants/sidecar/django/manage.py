@@ -1,0 +1,9 @@
+"""Gift cards in Django, active-active through the sidecar. See docs/clients.md."""
+
+import os
+
+from django.core.management import execute_from_command_line
+
+if __name__ == "__main__":
+    os.environ.setdefault("DJANGO_SETTINGS_MODULE", "cards.settings")
+    execute_from_command_line()
