@@ -17,7 +17,7 @@ def transfer(client: Client, key: str, payer: str, payee: str, points: int) -> O
     ]
     while True:
         try:
-            return client.execute(key, branches, wait="settled")
+            return client.execute("{" + payer + "}" + key, branches, wait="settled")  # The prefix keeps it in the payer's region.
         except AbortedError as error:
             return error.outcome
         except OutcomeUnknownError as error:

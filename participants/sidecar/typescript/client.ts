@@ -8,7 +8,7 @@ const client = new Client(urls, { onFailure: (url, error) => console.error(`${ur
 // book repeats the same request until a coordinator gives its outcome, because an error may hide a commit.
 async function book(): Promise<Outcome> {
   try {
-    return await client.execute(key, [
+    return await client.execute(`{${passenger}}${key}`, [ // The prefix keeps it in the passenger's region.
       { id: "seats", participant: "seats", name: "book", payload: { seat, passenger } },
       { id: "credits", participant: "credits", name: "spend", payload: { user: passenger, amount: 80 } },
       { id: "points", participant: "points", name: "redeem", payload: { member: passenger, points: 20, reason: `seat ${seat}` } },
