@@ -36,6 +36,7 @@ func TestAWrongKeyOfATeamsTableIsNamed(t *testing.T) {
 		`account_id: integer`:  "must contain {n}",
 		`account_id: "{n}{m}"`: "no other braces",
 		`scale: -1`:            "participant.scale",
+		`overdraft: -500`:      "participant.overdraft",
 		`adopt: true`:          "participant.adopt",
 		`replicated: {table: a.B, id: [a, b], hold: c}`: `unknown key "hold"`,
 		`replicated: {table: a.B, available: c}`:        "replicated.id",

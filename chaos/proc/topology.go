@@ -46,6 +46,8 @@ type Participant struct {
 	FirstNumber int    `yaml:"first_number" json:"first_number,omitempty"`
 	// Scale is the number of decimal places in {amount}, and in the columns of Replicated.
 	Scale int `yaml:"scale" json:"scale,omitempty"`
+	// Overdraft is how far below zero a new account may go, in minor units.
+	Overdraft int64 `yaml:"overdraft" json:"overdraft,omitempty"`
 	// Files are written to {dir} by name.
 	Files map[string]string `yaml:"-" json:"files,omitempty"`
 	// Others are the topology's further participants. Only the first participant has them.
@@ -81,6 +83,9 @@ func (p *Participant) validKeys() error {
 	}
 	if p.Adopt != "" {
 		paths = append(paths, [2]string{"adopt", p.Adopt})
+	}
+	if p.Overdraft < 0 || p.Overdraft > Deposit {
+		err = errors.Join(err, fmt.Errorf("participant.overdraft: %d is not between 0 and %d minor units", p.Overdraft, Deposit))
 	}
 	if p.Scale < 0 || p.Scale > maxScale {
 		err = errors.Join(err, fmt.Errorf("participant.scale: %d is not between 0 and %d", p.Scale, maxScale))

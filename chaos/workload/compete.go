@@ -19,7 +19,7 @@ func Compete(ctx context.Context, d *proc.Deployment, m *proc.Member) (violation
 	account := d.SpareID("scarce", 0)
 	var legs []leg
 	if m.HasBalance() {
-		legs = append(legs, moneyLeg(d, m, "pay", account, lastUnits))
+		legs = append(legs, moneyLeg(d, m, "pay", account, lastUnits+m.Overdraft))
 	}
 	for i, l := range extraLegs(d, m, account, lastUnits, 1) {
 		if m.Branches[i].Exclusive {
@@ -43,6 +43,8 @@ func Compete(ctx context.Context, d *proc.Deployment, m *proc.Member) (violation
 			return nil, fmt.Errorf("let two tries of %s compete: %w", l.name, err)
 		case first != http.StatusOK && l.name != "pay":
 			return nil, fmt.Errorf("branch %s is exclusive, so a new account must accept its first try, but that was answered %d %s", l.name, first, firstBody)
+		case first != http.StatusOK && m.Overdraft > 0:
+			return nil, fmt.Errorf("the key overdraft is %d, but a try that uses all of it was answered %d %s", m.Overdraft, first, firstBody)
 		case first == http.StatusOK && second == http.StatusOK:
 			violations = append(violations, fmt.Sprintf("account %s, %s: while one try of %s held it, a second try was answered 200 %s", account, scarceField(m, l), l.payload, secondBody))
 		}

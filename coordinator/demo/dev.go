@@ -170,9 +170,10 @@ func (d *dev) adopt(ctx context.Context) error {
 		if s.Adopt == "" {
 			continue
 		}
+		d.say("Adopting the rows of %s", s.Name)
 		answer, err := proc.Adopt(ctx, d.endpoint(devRegions[0], "service "+s.Name)+s.Adopt, startLimit)
-		if err != nil {
-			return fmt.Errorf("%s: %w", s.Name, err)
+		if err != nil { // Only the status has the receiver's causes, and the regions are about to stop.
+			return errors.Join(fmt.Errorf("%s: %w", s.Name, err), problemsOf(readStatus(ctx, d.endpoint(devRegions[0], "admin"))))
 		}
 		d.say("Adopted the rows of %s: %s", s.Name, answer)
 	}

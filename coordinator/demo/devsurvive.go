@@ -45,19 +45,28 @@ func (r *region) awaitStatus(ctx context.Context, what string, holds func(*contr
 
 func awaitStatusAt(ctx context.Context, adminURL, what string, holds func(*control.Status) bool) error {
 	for began := time.Now(); ; time.Sleep(time.Second) {
-		var status control.Status
-		answer, err := adminclient.Send(ctx, http.DefaultClient, "", http.MethodGet, adminURL+controlhttp.Prefix+"status", nil, adminclient.MaxBytes)
-		if err == nil {
-			err = json.Unmarshal(answer, &status)
-		}
+		status, err := readStatus(ctx, adminURL)
 		if err == nil && holds(&status) {
 			return nil
 		}
 		if ctx.Err() != nil || time.Since(began) > unattendedLimit {
-			for _, issue := range status.Issues {
-				err = errors.Join(err, errors.New(issue.Summary))
-			}
-			return errors.Join(fmt.Errorf("waited in vain until %s; see lockstep region status", what), err)
+			return errors.Join(fmt.Errorf("waited in vain until %s; see lockstep region status", what), problemsOf(status, err))
 		}
 	}
+}
+
+func readStatus(ctx context.Context, adminURL string) (status control.Status, _ error) {
+	answer, err := adminclient.Send(ctx, http.DefaultClient, "", http.MethodGet, adminURL+controlhttp.Prefix+"status", nil, adminclient.MaxBytes)
+	if err == nil {
+		err = json.Unmarshal(answer, &status)
+	}
+	return status, err
+}
+
+// problemsOf takes the results of readStatus.
+func problemsOf(status control.Status, err error) error {
+	for _, issue := range status.Issues {
+		err = errors.Join(err, errors.New(issue.Summary))
+	}
+	return err
 }

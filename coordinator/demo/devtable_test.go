@@ -4,6 +4,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"sync"
 	"testing"
@@ -60,19 +61,23 @@ func TestDevKeepsATeamsDataUnlessAskedToEraseIt(t *testing.T) {
 	if _, err := AskDev(t.Context(), dir, DevRequest{Region: "east", EraseDisks: true}); err == nil || !strings.Contains(err.Error(), "did not create") {
 		t.Fatalf("erasing the team's database: %v", err)
 	}
-	requests := []DevRequest{{Region: "east", AtRisk: "allow"}, {Region: "east", Return: true}}
-	kept := map[string]string{"east": "C7 unlisted 2", "west": "C7 unlisted 2"}
-	if !testing.Short() {
-		requests = append(requests, DevRequest{Region: "west", AtRisk: "allow", EraseDisks: true}, DevRequest{Region: "west", Return: true})
-		kept["west"] = "C7 1"
-	}
+	query("east", "INSERT INTO Stock VALUES (2, 8, 1, 'C8', NULL) RETURNING item")
+	noError(t, d.adopt(t.Context()))
+	requests := []DevRequest{{Region: "east", AtRisk: "allow"}, {Region: "east", Return: true}, {Region: "west", AtRisk: "allow", EraseDisks: true}}
 	for _, request := range requests {
 		_, err := AskDev(t.Context(), dir, request)
 		noError(t, err)
 	}
+	back := DevRequest{Region: "west", Return: true}
+	if _, err := AskDev(t.Context(), dir, back); err == nil || !regexp.MustCompile("does not take a restored row: .*warehouse.* with id = 2").MatchString(err.Error()) {
+		t.Fatalf("the return of a region that lacks a parent: %v", err)
+	}
+	query("west", "INSERT INTO warehouse VALUES (2) RETURNING id")
+	_, err := AskDev(t.Context(), dir, back)
+	noError(t, err)
 	stop()
-	for region, want := range kept {
-		if got := query(region, "SELECT concat_ws(' ', code, note, (SELECT count(*) FROM warehouse)) FROM Stock"); got != want {
+	for region, want := range map[string]string{"east": "C7 unlisted 2,C8 2", "west": "C7 2,C8 2"} {
+		if got := query(region, "SELECT group_concat(concat_ws(' ', code, note, (SELECT count(*) FROM warehouse)) ORDER BY code) FROM Stock"); got != want {
 			t.Errorf("%s has %q, want %q", region, got, want)
 		}
 	}

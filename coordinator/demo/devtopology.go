@@ -30,10 +30,10 @@ type service struct {
 
 // chaosKeys are accepted and not used.
 type chaosKeys struct {
-	Payload, Open, Balances, Scale any
-	Pay, Receive                   struct{ Try, Confirm, Cancel any }
-	Replicated                     struct{ Table, ID, Available, Held any }
-	Branches                       []struct{ Name, Try, Confirm, Cancel, Payload, Exclusive any }
+	Payload, Open, Balances, Scale, Overdraft any
+	Pay, Receive                              struct{ Try, Confirm, Cancel any }
+	Replicated                                struct{ Table, ID, Available, Held any }
+	Branches                                  []struct{ Name, Try, Confirm, Cancel, Payload, Exclusive any }
 
 	OpenPath    any `yaml:"open_path"`
 	AccountID   any `yaml:"account_id"`

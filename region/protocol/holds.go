@@ -8,6 +8,9 @@ const (
 	// CauseHeader is in the answer to a refused call. It has the machine-readable cause.
 	// That is not in the body, because the body becomes the abort's reason, which released clients parse.
 	CauseHeader = "Lockstep-Cause"
+	// CauseRejectedValue means that a team's table does not take a value, for example because its foreign key has no parent.
+	// The error of a repair names it too, followed by a colon and the remedy.
+	CauseRejectedValue = "rejected_value"
 	// UnregisteredHeader is true on a call whose address belongs to no registered participant. Its effect is never replicated.
 	UnregisteredHeader = "Lockstep-Unregistered"
 	// BegunHeader accompanies every confirm and apply, and Lockstep-Repair. It has the Unix time in milliseconds at which the transaction began.

@@ -70,6 +70,7 @@ func (r *Reconciler) Apply(ctx context.Context, a *arbiter.Arbiter, f *Finding, 
 	if err != nil {
 		f.Outcome = "not repaired: " + err.Error()
 		switch {
+		case RejectedValue(err) != "": // The same repair works once the team has changed its own tables, so it is not given up.
 		case errors.Is(err, ErrRefused):
 			f.Refused++
 		case errors.Is(err, errFailed):

@@ -43,7 +43,9 @@ func (r *RecoveryRun) compare(ctx context.Context) error {
 		if err := r.removeSuperseded(ctx, unresolved); err != nil {
 			r.progress("not all superseded postings were removed" + because(err))
 		}
-		r.repair(ctx, unresolved)
+		if err := r.repair(ctx, unresolved); err != nil {
+			return err
+		}
 		if err := sleep(ctx, time.Second); err != nil {
 			return err
 		}
@@ -131,11 +133,11 @@ func describeRepairs(findings []reconcile.Finding, region string) (lines []strin
 	return lines
 }
 
-// repair only reports a failure, because the next scan decides whether a finding remains.
-func (r *RecoveryRun) repair(ctx context.Context, unresolved []reconcile.Finding) {
+// repair only reports a failure, because the next scan decides whether a finding remains. It returns one that needs a person.
+func (r *RecoveryRun) repair(ctx context.Context, unresolved []reconcile.Finding) error {
 	findings := repairable(unresolved, r.req.Region)
 	if len(findings) == 0 {
-		return
+		return nil
 	}
 	for _, line := range describeRepairs(findings, r.req.Region) {
 		r.progress(line)
@@ -144,7 +146,12 @@ func (r *RecoveryRun) repair(ctx context.Context, unresolved []reconcile.Finding
 	for _, f := range findings {
 		ids = append(ids, f.ID)
 	}
-	if _, err := r.s.drift.Repair(ctx, r.actor, RepairRequest{IDs: ids, Reason: r.req.Reason}); err != nil {
+	_, err := r.s.drift.Repair(ctx, r.actor, RepairRequest{IDs: ids, Reason: r.req.Reason})
+	if remedy := reconcile.RejectedValue(err); remedy != "" {
+		return fail(Incomplete, Action{Kind: RecoverRegion, Region: r.req.Region}, "a table in %s does not take a restored row: %s", r.req.Region, remedy)
+	}
+	if err != nil {
 		r.progress("not all were repaired" + because(err))
 	}
+	return nil
 }

@@ -63,7 +63,7 @@ func (s *Survival) whyOut(region string) string {
 	if s == nil || s.roster.Regions[region].Why == "" {
 		return ""
 	}
-	return ", because " + s.roster.Regions[region].Why
+	return "; the cause at the time: " + s.roster.Regions[region].Why
 }
 
 func (status *Status) hasAutomaticOperation() bool {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"log/slog"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -292,7 +293,7 @@ func (w *Watcher) perform(ctx context.Context, action survival.Action, view surv
 		log.Info("an automatic step was interrupted", "err", err)
 	default:
 		log.Error("an automatic step has failed; retrying", "err", err)
-		w.setProblem(string(action.Kind) + " " + action.Region + ": " + text.Shorten(access.MaskURLs(err.Error()), 500))
+		w.setProblem(strings.TrimSpace(string(action.Kind)+" "+action.Region) + ": " + text.Shorten(access.MaskURLs(err.Error()), 500))
 		if action.Kind != survival.Record && action.Kind != survival.TakeOver && action.Kind != survival.Promote {
 			select {
 			case <-time.After(retryPause << min(w.failures.Add(1)-1, 4)):

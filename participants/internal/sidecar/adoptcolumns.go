@@ -203,12 +203,13 @@ func (s *Sidecar) adoptColumns(ctx context.Context) (extended int, _ error) {
 	if err := s.requireCoordinator("adopting a column"); err != nil {
 		return 0, err
 	}
+	status := http.StatusServiceUnavailable // A repeat is enough, unless a plan has refused its row.
 	for chunk := range slices.Chunk(ids, parallelAdoptions) {
 		results := make([]client.State, len(chunk))
 		var group errgroup.Group
 		for i, id := range chunk {
 			group.Go(func() (err error) {
-				results[i], err = s.execute(ctx, adoptBranch, id, nil)
+				results[i], err = untilUncontended(ctx, func() (client.State, error) { return s.execute(ctx, adoptBranch, id, nil) })
 				return err
 			})
 		}
@@ -216,6 +217,9 @@ func (s *Sidecar) adoptColumns(ctx context.Context) (extended int, _ error) {
 			return extended, err
 		}
 		for i, tx := range results {
+			if refusalOf(tx) == barrier.CauseRefused || refusalOf(tx) == string(errRejected) {
+				status = http.StatusConflict
+			}
 			if tx.Committed() {
 				extended++
 			} else if refusalOf(tx) != barrier.CauseAccountClosed {
@@ -224,7 +228,7 @@ func (s *Sidecar) adoptColumns(ctx context.Context) (extended int, _ error) {
 		}
 	}
 	if len(refusals) > 0 {
-		return extended, problem(http.StatusConflict, "%d of %d rows have not adopted their new columns, and keep their values. Remove the causes, and repeat the request. %s",
+		return extended, problem(status, "%d of %d rows have not adopted their new columns, and keep their values. Remove the causes, and repeat the request. %s",
 			len(refusals), len(ids), strings.Join(refusals[:min(len(refusals), maxNamedRows)], "\n"))
 	}
 	return extended, nil

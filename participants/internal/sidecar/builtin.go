@@ -144,29 +144,37 @@ func outcomeOf(tx client.State) error {
 
 // replace reads an account in its home, and commits the replacements that choose returns for it. It starts again after a concurrent change.
 func (s *Sidecar) replace(ctx context.Context, name, id string, choose func(state) (map[string]replacement, error)) error {
-	const attempts, firstPause = 6, 10 * time.Millisecond
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	for attempt := 1; ; attempt++ {
+	tx, err := untilUncontended(ctx, func() (client.State, error) {
 		current, _, err := s.readOpen(ctx, id)
 		if err != nil {
-			return err
+			return client.State{}, err
 		}
 		changes, err := choose(current)
 		if err != nil {
-			return err
+			return client.State{}, err
 		}
-		tx, err := s.execute(ctx, name, id, changes)
-		if err != nil {
-			return err
-		}
-		if !isContended(tx) || attempt == attempts {
-			return outcomeOf(tx)
+		return s.execute(ctx, name, id, changes)
+	})
+	if err != nil {
+		return err
+	}
+	return outcomeOf(tx)
+}
+
+// untilUncontended repeats a transaction a few times while others make its try fail.
+func untilUncontended(ctx context.Context, run func() (client.State, error)) (client.State, error) {
+	const attempts, firstPause = 6, 10 * time.Millisecond
+	for attempt := 1; ; attempt++ {
+		tx, err := run()
+		if err != nil || !isContended(tx) || attempt == attempts {
+			return tx, err
 		}
 		select {
 		case <-time.After(firstPause << attempt):
 		case <-ctx.Done():
-			return outcomeOf(tx)
+			return tx, nil
 		}
 	}
 }

@@ -21,7 +21,7 @@ import (
 
 var (
 	referenceName = regexp.MustCompile(`(?i:(^|_)(id|status|state|kind|type)$|^.id$)|[a-z]I[dD]$`)
-	stampName     = regexp.MustCompile(`(?i)update|modif|changed`)
+	stampName     = regexp.MustCompile(`(?i)update|modif|changed|touched|edited`)
 	versionName   = regexp.MustCompile(`(?i)^(lock_?|row_?)?version$`)
 	balanceName   = regexp.MustCompile(`(?i)balance|money|qty|quantity|on_?hand|points`)
 )

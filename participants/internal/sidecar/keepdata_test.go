@@ -62,7 +62,7 @@ func TestANewlyListedColumnKeepsItsValues(t *testing.T) {
 		r.west().exec("UPDATE cards SET bonus = 7 WHERE id = 2")
 		open := r.step(adoptBranch, "2", 0).succeeds(r.east(), "try")
 		late := r.step(adoptBranch, "2", 0)
-		r.step(adoptBranch, "2", 0).isRefused(r.east(), "locked")
+		r.west().want("POST /adoption", "", 503, "locked")
 		open.succeeds(r.east(), "cancel")
 		r.west().want("POST /adoption", "", 200, `"extended":1`)
 		late.isRefused(r.east(), "already_adopted")

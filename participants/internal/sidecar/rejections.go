@@ -15,12 +15,13 @@ import (
 	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
 	"github.com/lockstep-tx/lockstep/participants/internal/catalog"
 	"github.com/lockstep-tx/lockstep/participants/internal/sqlformat"
+	"github.com/lockstep-tx/lockstep/region/protocol"
 )
 
 // This file asks the database whether it would reject a value. A failed statement would end the transaction of a whole batch.
 
 // errRejected marks a value that this region's database does not take.
-const errRejected = barrier.Cause("rejected_value")
+const errRejected = barrier.Cause(protocol.CauseRejectedValue)
 
 // parent is a foreign key whose columns are all listed.
 type parent struct {
