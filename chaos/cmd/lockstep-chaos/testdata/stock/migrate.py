@@ -11,8 +11,8 @@ with sqlite3.connect(os.environ["STOCK_DATABASE"]) as db:
             INSERT INTO warehouse VALUES (1);
             CREATE TABLE Stock (
                 warehouse integer NOT NULL REFERENCES warehouse, item integer NOT NULL,
-                onHand decimal(12, 2) NOT NULL CHECK (onHand >= 0), code text NOT NULL UNIQUE, note text,
+                onHand decimal(12, 2) NOT NULL CHECK (onHand >= -5), code text NOT NULL UNIQUE, note text,
                 PRIMARY KEY (warehouse, item));
         """)
         if sys.argv[1] == "east":
-            db.execute("INSERT INTO Stock VALUES (1, 7, 12.5, 'C7', NULL)")
+            db.execute("INSERT INTO Stock VALUES (1, 7, -2.5, 'C7', NULL)")

@@ -11,6 +11,7 @@ participant:
   account_id: "1,{n}"
   first_number: 100
   scale: 2
+  overdraft: 500
   pay: {try: /take/try, confirm: /take/confirm, cancel: /take/cancel}
   receive: {try: /put/try, confirm: /put/confirm, cancel: /put/cancel}
   payload: '{"item":"{account}","kilos":"{amount}"}'
