@@ -1,7 +1,6 @@
 package fault
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -240,7 +239,9 @@ func (a *moved) handover(ctx context.Context, from, to string) error {
 		if err == nil {
 			return nil
 		}
-		aborted = cmp.Or(aborted, abortIn(out))
+		if ctx.Err() == nil { // Only the last complete attempt counts.
+			aborted = abortIn(out)
+		}
 		if time.Now().After(end) || ctx.Err() != nil {
 			return errors.Join(aborted, fmt.Errorf("handover to %s: %s", to, out), err)
 		}

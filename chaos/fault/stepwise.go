@@ -1,7 +1,6 @@
 package fault
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -46,8 +45,8 @@ func (e Env) stepwise(ctx context.Context, at *proc.Region, limit time.Duration,
 		// One that had written nothing has begun nothing, and there is nothing to resume.
 		for _, command := range [][]string{{"region", "resume", "--context", at.File}, begin} {
 			out, killed, err := e.killedAfter(ctx, cli, kills+1, command)
-			if act != "failover" {
-				aborted = cmp.Or(aborted, abortIn(out))
+			if isNewAttempt := command[1] == act && !killed && ctx.Err() == nil; act != "failover" && (isNewAttempt || aborted == nil) {
+				aborted = abortIn(out)
 			}
 			switch {
 			case killed:

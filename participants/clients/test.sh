@@ -26,7 +26,7 @@ node --test --test-reporter=spec dist/*.test.js
 # Both libraries then call real coordinators and sidecars, which must be in PATH.
 cp -R "$clients"/../sidecar/django/* .
 pip install --quiet --disable-pip-version-check --no-compile -r requirements.txt
-timeout 10m lockstep dev --topology topology.yaml >dev.log &
+timeout 10m lockstep dev --survive region --topology topology.yaml >dev.log &
 dev=$!
 trap 'if kill "$dev"; then wait; fi; rm -rf "$work"' EXIT
 until [[ -f .lockstep-dev/env ]]; do

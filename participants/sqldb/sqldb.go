@@ -217,5 +217,6 @@ func Open(ctx context.Context, address string) (*sql.DB, Dialect, error) {
 		db, err := barrier.OpenMySQL(ctx, address)
 		return db, Dialect{barrier.MySQL}, err
 	}
+	scheme, _, _ = strings.Cut(scheme, "=") // An address of keywords has its password before any colon.
 	return nil, Dialect{}, fmt.Errorf("the database's address begins with %q: write sqlite:PATH, postgres://… or mysql://…", scheme)
 }

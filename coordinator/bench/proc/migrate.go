@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"regexp"
 )
 
 // Migrate runs a topology's migration command, if there is one, in the working directory.
@@ -27,9 +28,22 @@ func (p Placeholders) Migrate(ctx context.Context, command, env []string, bin, l
 	if err != nil {
 		return err
 	}
-	if err := process.Wait(ctx); err != nil {
-		output, readErr := os.ReadFile(log)
+	err = process.Wait(ctx)
+	output, readErr := maskLog(log)
+	if err != nil {
 		return errors.Join(fmt.Errorf("migrate failed in %s (%w): %s", p.Region, err, bytes.TrimSpace(output[max(0, len(output)-2000):])), readErr)
 	}
-	return nil
+	return readErr
+}
+
+var passwordInURL = regexp.MustCompile(`(://[^\s:/@]*:)[^\s/@]+@`)
+
+// maskLog hides the passwords of URLs in a log, and returns its text. A failed script often prints its arguments.
+func maskLog(path string) ([]byte, error) {
+	text, err := os.ReadFile(path)
+	if err != nil {
+		return nil, err
+	}
+	text = passwordInURL.ReplaceAll(text, []byte("${1}xxxxx@"))
+	return text, os.WriteFile(path, text, 0o600)
 }

@@ -148,8 +148,7 @@ func (r *RecoveryRun) restoreRecords(ctx context.Context, sinceMillis int64) (mi
 		return 0, err
 	}
 	records := slices.DeleteFunc(unresolved, func(f reconcile.Finding) bool { return f.Region != r.req.Region || !f.RestoresRecord() })
-	r.repair(ctx, records)
-	return len(records), nil
+	return len(records), r.repair(ctx, records)
 }
 
 // giveUpLostEvents ends the chains that cannot continue. The later steps settle what follows each gap, and replay what was in it.

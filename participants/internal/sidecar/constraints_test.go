@@ -146,6 +146,12 @@ func TestAConstraintThatIsAddedLaterStopsNoConfirm(t *testing.T) {
 		r := adoptedRegions(t, create, text, "INSERT INTO cards VALUES (1, 100, 'a'), (2, 100, 'b')", cardTable)
 		east := r.east()
 		hold := r.step("mark", "1", 5).succeeds(east, "try")
+		if east.dialect.Dialect == barrier.SQLite { // It can end the whole transaction, after which each statement would commit alone.
+			east.exec("CREATE TRIGGER undo BEFORE UPDATE OF note ON cards BEGIN SELECT RAISE(ROLLBACK, 'undone'); END")
+			contains(t, hold.send(east, "confirm").Code, "500")
+			east.has("SELECT balance FROM cards WHERE id = 1", "100")
+			east.exec("DROP TRIGGER undo")
+		}
 		east.exec("CREATE UNIQUE INDEX one_each ON cards (note)")
 		hold.succeeds(east, "confirm")
 		east.want("GET /accounts/1", "", 200, `"note":"b"`)

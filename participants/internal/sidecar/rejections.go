@@ -82,7 +82,7 @@ func (l *layout) checkErasures(ctx context.Context, db *sql.DB) error {
 // attempt runs a write. If the database rejects a value, it returns errRejected, and the transaction can continue.
 func (l *layout) attempt(ctx context.Context, tx *sql.Tx, statement string, args ...any) error {
 	savepoint := func(command string) (err error) {
-		if l.dialect.Dialect == barrier.PostgreSQL { // The others undo only the failed statement.
+		if l.dialect.Dialect != barrier.MySQL { // MySQL undoes only the failed statement. SQLite may undo everything, and then has no savepoint.
 			_, err = tx.ExecContext(ctx, command+" lockstep_row")
 		}
 		return err
@@ -95,7 +95,10 @@ func (l *layout) attempt(ctx context.Context, tx *sql.Tx, statement string, args
 	case err == nil:
 		return savepoint("RELEASE")
 	case sqlformat.IsRejectedValue(err):
-		return cmp.Or(savepoint("ROLLBACK TO"), savepoint("RELEASE"), fmt.Errorf("%w: %w", errRejected, err))
+		if ended := cmp.Or(savepoint("ROLLBACK TO"), savepoint("RELEASE")); ended != nil {
+			return errors.Join(err, ended)
+		}
+		return fmt.Errorf("%w: %w", errRejected, err)
 	}
 	return err
 }
