@@ -348,7 +348,7 @@ bench-payments: devctl build ## payments on PostgreSQL and MariaDB behind barrie
 # The releases that the two-region benchmark compares with. Their programs are built once.
 BENCH_BASELINE := 56daffe1
 BENCH_BASELINE_DIR := bin/bench-$(BENCH_BASELINE)
-BENCH_PREVIOUS := c314f9d
+BENCH_PREVIOUS := d8093132
 BENCH_PREVIOUS_DIR := bin/bench-$(BENCH_PREVIOUS)
 
 $(BENCH_BASELINE_DIR) $(BENCH_PREVIOUS_DIR): bin/bench-%:

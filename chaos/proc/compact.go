@@ -20,6 +20,10 @@ type Compact struct {
 	LateGateway bool
 	// Links puts Deployment.Links between the regions, also where a coordinator calls the other region's participant.
 	Links bool
+	// ThreeArbiters gives the arbiter three members. With Links, they are at three sites; see SeparateSites.
+	ThreeArbiters bool
+	// Survive adds SurviveFlags, and requires ThreeArbiters. AwaitProtection waits until the mode has begun.
+	Survive bool
 }
 
 // Service is a replicated participant. Region.Wallet is its process.
@@ -68,7 +72,14 @@ func (d *Deployment) RegisterGateway(ctx context.Context) error {
 
 // compactLayout keeps the product's default settings.
 func (b *builder) compactLayout(c *Compact) layout {
-	return layout{links: c.Links, service: &c.Service, lateGateway: c.LateGateway, broker: b.planEmbeddedBroker, databases: b.planSharedPostgres}
+	l := layout{links: c.Links, service: &c.Service, lateGateway: c.LateGateway, broker: b.planEmbeddedBroker, databases: b.planSharedPostgres}
+	if c.ThreeArbiters {
+		l.etcdMembers = 3
+	}
+	if c.Survive {
+		l.flags = append(l.flags, SurviveFlags...)
+	}
+	return l
 }
 
 func (b *builder) planSharedPostgres(r *Region) task {

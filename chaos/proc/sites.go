@@ -9,7 +9,7 @@ import (
 	"github.com/lockstep-tx/lockstep/chaos/netproxy"
 )
 
-// This file puts links between the sites of a Linked deployment. The arbiter's nth member is at the nth region's site, or at its own.
+// This file puts links between the sites of a deployment. The arbiter's nth member is at the nth region's site, or at its own.
 
 // participantLinks gives each other region a link to a participant. They share its URL, so the connecting process selects the link.
 func (b *builder) participantLinks(r *Region, address string) string {
@@ -25,7 +25,12 @@ func (b *builder) participantLinks(r *Region, address string) string {
 	return b.byCaller(r.Name+"/participant", links, address)
 }
 
-func (b *builder) hasMemberLinks() bool { return b.cfg.Linked != nil && b.cfg.Linked.MemberLinks }
+func (b *builder) hasMemberLinks() bool {
+	if c := b.cfg.Compact; c != nil {
+		return c.Links && c.ThreeArbiters
+	}
+	return b.cfg.Linked != nil && b.cfg.Linked.MemberLinks
+}
 
 // peerAddress returns the address that a member advertises. It must listen on the same port, so its link uses another loopback address.
 func (b *builder) peerAddress(name string) string {

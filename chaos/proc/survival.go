@@ -118,6 +118,24 @@ func (d *Deployment) AwaitSurvival(ctx context.Context, limit time.Duration, hol
 	}
 }
 
+// AwaitProtection waits until the deployment would survive a region.
+func (d *Deployment) AwaitProtection(ctx context.Context) error {
+	_, err := d.AwaitSurvival(ctx, 2*time.Minute, Survival.IsSettled)
+	return err
+}
+
+// ArbiterWrites returns the arbiter's revision, which counts its transactions that have written.
+func (d *Deployment) ArbiterWrites(ctx context.Context) (revision int64, err error) {
+	err = askMember(ctx, d.Arbiter[0], func(ctx context.Context, client *clientv3.Client) error {
+		response, err := client.Get(ctx, arbiter.Prefix)
+		if err == nil {
+			revision = response.Header.Revision
+		}
+		return err
+	})
+	return revision, err
+}
+
 // MoveArbiterLeader makes a member the leader. All members must run.
 func (d *Deployment) MoveArbiterLeader(ctx context.Context, to *Node) error {
 	var target uint64

@@ -52,7 +52,7 @@ func listening(nodes []*Node) (addresses []string) {
 
 func (b *builder) view(v viewer, arbiterLinks *[]*netproxy.Link) topology.File {
 	f := topology.File{Arbiter: listening(b.Arbiter), Regions: map[string]topology.Region{}}
-	if v.region != nil && b.cfg.Compact == nil { // The benchmarks delay only the traffic between the regions.
+	if v.region != nil && (b.cfg.Compact == nil || b.hasMemberLinks()) {
 		f.Arbiter = b.via(arbiterLinks, v.name+"/arbiter", f.Arbiter...)
 	}
 	for _, r := range b.regions {

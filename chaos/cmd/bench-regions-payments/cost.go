@@ -17,8 +17,18 @@ type cost struct {
 	cpu               cpuSeconds
 	executed          statements
 	commits, walBytes float64
+	arbiterWrites     float64
 	growth            sizes
 }
+
+func (c cost) statementsEach() float64 {
+	calls, _ := c.executed.calls()
+	return calls / c.Count()
+}
+
+func (c cost) commitsEach() float64 { return c.commits / c.Count() }
+
+func (c cost) arbiterWritesEach() float64 { return c.arbiterWrites / c.Count() }
 
 func (c cost) cpuMilliseconds() float64 { return 1000 * c.cpu.deployment() / c.Count() }
 
@@ -41,7 +51,8 @@ func (b *benchmark) measureCost(ctx context.Context, s *shop, pay func() (bench.
 func costOf(ctx context.Context, d *proc.Deployment, pay func() (bench.Window, error)) (c cost, _ error) {
 	postgres := d.Regions[0].Database
 	sizesBefore, err := readSizes(ctx, d)
-	if err := errors.Join(err, resetStatements(ctx, postgres)); err != nil {
+	writesBefore, writesErr := d.ArbiterWrites(ctx)
+	if err := errors.Join(err, writesErr, resetStatements(ctx, postgres)); err != nil {
 		return c, err
 	}
 	cpu, err := measureCPU(d, func() (err error) {
@@ -55,9 +66,11 @@ func costOf(ctx context.Context, d *proc.Deployment, pay func() (bench.Window, e
 		return c, errors.New("no order was paid")
 	}
 	c.executed, err = readStatements(ctx, postgres)
+	writesAfter, writesErr := d.ArbiterWrites(ctx)
+	c.arbiterWrites = float64(writesAfter - writesBefore)
 	sizesAfter, sizesErr := readSizes(ctx, d)
 	c.growth = sizesAfter.since(sizesBefore)
-	return c, errors.Join(err, sizesErr)
+	return c, errors.Join(err, writesErr, sizesErr)
 }
 
 func (o *common) printCost(title string, c cost) {
@@ -70,7 +83,7 @@ func (o *common) printCost(title string, c cost) {
 	if c.commits > 0 {
 		fmt.Printf(", %.2f writing commits, %.1f kB of WAL", c.commits/n, c.walBytes/n/1000)
 	}
-	fmt.Println()
+	fmt.Printf("\n  arbiter writes per payment: %.2f\n", c.arbiterWritesEach())
 	if o.Details {
 		c.executed.printCostliest(n)
 		c.growth.print(n)

@@ -63,6 +63,11 @@ func (b *benchmark) withService(ctx context.Context, bin string, service proc.Se
 // withAccounts opens the accounts of a new payment service, runs f, and counts the money.
 func (b *benchmark) withAccounts(ctx context.Context, bin string, topology *proc.Compact, f func(*shop) error) error {
 	return b.withTopology(ctx, bin, topology, func(d *proc.Deployment) error {
+		if topology.Survive {
+			if err := d.AwaitProtection(ctx); err != nil {
+				return err
+			}
+		}
 		client, err := checkout.Open(ctx, participantURLs(d), nil, b.Buyers)
 		if err != nil {
 			return err

@@ -15,12 +15,20 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/bench/stats"
 )
 
-// placements are the homes of a payment's accounts, as seen from east, with the round trips that it may take. The first takes none.
-var placements = []struct {
-	name                  string
-	buyerFar, merchantFar bool
-	roundTrips            float64
-}{{"both here", false, false, 0}, {"merchant far", false, true, 2}, {"buyer far", true, false, 3}, {"both far", true, true, 2}}
+// placement has the homes of a payment's accounts and the site of the arbiter's leader, as seen from east, with the round trips that it may take.
+type placement struct {
+	name                             string
+	buyerFar, merchantFar, leaderFar bool
+	roundTrips                       float64
+}
+
+var placements = []placement{
+	{name: "both here, and the arbiter's leader", roundTrips: 1},
+	{name: "both here", leaderFar: true, roundTrips: 2},
+	{name: "merchant far", merchantFar: true, leaderFar: true, roundTrips: 4},
+	{name: "buyer far", buyerFar: true, leaderFar: true, roundTrips: 5},
+	{name: "both far", buyerFar: true, merchantFar: true, leaderFar: true, roundTrips: 4},
+}
 
 // separate adds a round-trip time to every link between the regions.
 func separate(d *proc.Deployment, rtt time.Duration) (err error) {
@@ -30,27 +38,23 @@ func separate(d *proc.Deployment, rtt time.Duration) (err error) {
 	return err
 }
 
-// distance measures the previous release, the current one, and the current one with the option that the targets assume.
 func (b *benchmark) distance(ctx context.Context) error {
-	const option = "--answer-at-commit"
-	for _, release := range []struct {
-		title, bin string
-		flags      []string
-	}{{"previous", b.Previous, nil}, {"current", b.Bin, nil}, {"current with " + option, b.Bin, []string{option}}} {
-		if release.bin == "" {
+	for _, c := range []contender{b.previous(), b.current()} {
+		if c.bin == "" {
 			continue
 		}
-		topology := &proc.Compact{Postgres: b.postgres, Service: proc.JoinedPayments(func() []string { return release.flags }), Links: true}
-		if err := b.withAccounts(ctx, release.bin, topology, func(s *shop) error {
-			if err := separate(s.Deployment, b.RTT); err != nil {
+		c.topology.Links = true
+		if err := b.withAccounts(ctx, c.bin, &c.topology, func(s *shop) error {
+			near, err := b.medianLatency(ctx, s, placements[0])
+			if err := errors.Join(err, s.SeparateSites(b.RTT)); err != nil {
 				return err
 			}
-			if err := b.costAndLag(ctx, s, fmt.Sprintf("%s, %v apart", release.title, b.RTT)); err != nil {
+			if err := b.costAndLag(ctx, s, fmt.Sprintf("%s, %v apart", c.title, b.RTT)); err != nil {
 				return err
 			}
-			return b.roundTrips(ctx, s, release.flags != nil)
+			return b.roundTrips(ctx, s, near, c.topology.Survive)
 		}); err != nil {
-			return fmt.Errorf("%s: %w", release.title, err)
+			return fmt.Errorf("%s: %w", c.title, err)
 		}
 	}
 	return nil
@@ -74,23 +78,34 @@ func (b *benchmark) costAndLag(ctx context.Context, s *shop, title string) error
 	})
 }
 
-// roundTrips pays through east with one client, and counts by how many round trips each median exceeds the first.
-func (b *benchmark) roundTrips(ctx context.Context, s *shop, hasTargets bool) error {
+// medianLatency pays through east with one client. A far leader is at the third site, which is the worst case for both regions.
+func (b *benchmark) medianLatency(ctx context.Context, s *shop, p placement) (time.Duration, error) {
 	const samples = 15
 	defer s.client.UseOnly(0)()
-	var near time.Duration
-	for i, p := range placements {
-		var latencies []time.Duration
-		for n := range samples {
-			began := time.Now()
-			if err := s.client.Pay(ctx, firstIn(!p.buyerFar, 7*n, b.Buyers, checkout.BuyerSlot), firstIn(!p.merchantFar, n, checkout.Merchants, checkout.MerchantSlot), pollPause); err != nil {
-				return err
-			}
-			latencies = append(latencies, time.Since(began))
+	leader := s.Arbiter[0]
+	if p.leaderFar {
+		leader = s.Arbiter[2]
+	}
+	if err := s.MoveArbiterLeader(ctx, leader); err != nil {
+		return 0, err
+	}
+	var latencies []time.Duration
+	for n := range samples {
+		began := time.Now()
+		if err := s.client.Pay(ctx, firstIn(!p.buyerFar, 7*n, b.Buyers, checkout.BuyerSlot), firstIn(!p.merchantFar, n, checkout.Merchants, checkout.MerchantSlot), pollPause); err != nil {
+			return 0, err
 		}
-		median := stats.Percentile(latencies, 50)
-		if i == 0 {
-			near = median
+		latencies = append(latencies, time.Since(began))
+	}
+	return stats.Percentile(latencies, 50), nil
+}
+
+// roundTrips counts by how many round trips each median exceeds near, which was measured without any delay.
+func (b *benchmark) roundTrips(ctx context.Context, s *shop, near time.Duration, hasTargets bool) error {
+	for _, p := range placements {
+		median, err := b.medianLatency(ctx, s, p)
+		if err != nil {
+			return err
 		}
 		what, trips := fmt.Sprintf("  round trips, %s (median %d ms)", p.name, median.Milliseconds()), math.Round(float64(median-near)/float64(b.RTT))
 		if hasTargets {

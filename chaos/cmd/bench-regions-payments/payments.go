@@ -17,12 +17,13 @@ type benchmark struct {
 	Only     []string      `help:"Phases to run: ${enum}." enum:"${phases}" default:"${phases}"`
 	Duration time.Duration `help:"Length of each measurement." default:"30s"`
 	WarmUp   time.Duration `help:"Load before the first measurement on a deployment, and rest before the idle measurement." default:"5s"`
+	LeadIn   time.Duration `help:"Replaces --warm-up in the ordinary, peak and journals phases. The checks of a payment follow a minute after it." default:"70s"`
 	Clients  int           `help:"Concurrent clients, over both regions." default:"128"`
 	Buyers   int           `help:"Funded buyers, and accounts in the transfers phase." default:"1000"`
 	Soak     time.Duration `help:"Time at the peak before the verification phase judges the scanner." default:"10m"`
 	Idle     []int         `help:"Numbers of buyers and of orders in the balances and lists phases." default:"10000,1000000"`
 	Baseline string        `help:"Directory of the programs at commit 56daffe. The latency and transfers phases require it." type:"path" placeholder:"DIR"`
-	Previous string        `help:"Directory of the programs at commit c314f9d. The ordinary, peak and distance phases compare with them." type:"path" placeholder:"DIR"`
+	Previous string        `help:"Directory of the programs at commit d8093132. The ordinary, peak and distance phases compare with them." type:"path" placeholder:"DIR"`
 	Rounds   int           `help:"How often those phases alternate between the two." default:"2"`
 	Rate     float64       `help:"Payments per second in the ordinary, distance and backup phases." default:"30"`
 	RTT      time.Duration `help:"Round-trip time between the regions in the distance phase." default:"80ms" name:"rtt"`
@@ -64,8 +65,8 @@ func phaseNames() string {
 
 // Validate rejects options that would fail after minutes of measuring.
 func (b *benchmark) Validate() error {
-	if b.Clients < 1 || b.Buyers < 2 || b.Duration < time.Second || b.WarmUp <= 0 || b.Rounds < 1 || b.Rate < 1 || b.RTT <= 0 {
-		return errors.New("the minimums are 1 for --clients, --rounds and --rate, 2 for --buyers and 1s for --duration; --warm-up and --rtt must be positive")
+	if b.Clients < 1 || b.Buyers < 2 || b.Duration < time.Second || b.WarmUp <= 0 || b.LeadIn <= 0 || b.Rounds < 1 || b.Rate < 1 || b.RTT <= 0 {
+		return errors.New("the minimums are 1 for --clients, --rounds and --rate, 2 for --buyers and 1s for --duration; --warm-up, --lead-in and --rtt must be positive")
 	}
 	if b.Soak < time.Minute || slices.ContainsFunc(b.Idle, func(buyers int) bool { return buyers < 2*b.Buyers }) && b.selected("balances") {
 		return errors.New("the minimums are 1m for --soak, and twice --buyers for --idle")

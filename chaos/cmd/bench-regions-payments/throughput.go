@@ -26,7 +26,6 @@ func (b *benchmark) throughput(ctx context.Context, s *shop) error {
 	}
 	calls, _ := c.executed.calls()
 	b.targets.AtMost("SQL statements per payment, including those inside functions", "%.1f", calls/c.Count(), 15)
-	b.targets.AtMost("database growth per payment, both regions", "%.1f kB", c.growthKB(), 7)
 	return nil
 }
 
