@@ -12,6 +12,7 @@ func (c *Core) run(e *entry, eff txn.Effect, upTo uint64) {
 	switch f := eff.(type) {
 	case txn.Invoke:
 		if call := c.call(e, f); call != nil {
+			c.offerCall(e, call)
 			c.out.Calls = append(c.out.Calls, call)
 		}
 	case txn.Answer:

@@ -82,6 +82,7 @@ type Core struct {
 	global  error            // why begins of global durability are refused; nil while they are not
 	lagging error            // why begins of regional durability are refused; nil while they are not
 	out     Output
+	sharing sharing
 
 	// recovering reports whether a failed region may have unknown decisions in a slot. It is nil without regions.
 	recovering func(n int) bool
@@ -143,6 +144,9 @@ type entry struct {
 	keptOpen int
 	// isInherited means that the record comes from a store or another coordinator, so it may not count every call that was sent.
 	isInherited bool
+	// isAwaited means that a client has asked for the decided transaction, so none of its work waits; see sharing.go.
+	isAwaited                        bool
+	hasWaitingCalls, hasWaitingWrite bool
 }
 
 // gate holds what waits for a version to be durable.
@@ -170,6 +174,8 @@ type Output struct {
 	Results []CalledResult
 	// StaleSlots answered "a newer epoch has been here".
 	StaleSlots []int
+	// FlushCalls ends the wait of all calls with MayWait, including those in Calls.
+	FlushCalls bool
 }
 
 // CalledResult is a call's result and its failures in a row.
@@ -280,6 +286,9 @@ func (c *Core) Apply(at int64, p *pending) {
 	}
 	if e != nil && p.refusedByTenant(&e.tx.State) {
 		return
+	}
+	if e != nil && e.tx.State.Phase.Decided() {
+		c.hurry(e)
 	}
 	if p.req.Event == nil {
 		c.read(e, p)
@@ -499,11 +508,15 @@ func (c *Core) refuse(e *entry, p *pending, err error) {
 // perform books effects: what stands behind an unfinished Save goes into the gate of its version.
 func (c *Core) perform(at int64, e *entry, effects []txn.Effect) {
 	for _, eff := range effects {
-		switch eff.(type) {
+		switch effect := eff.(type) {
 		case txn.Save:
 			e.version++
 			e.gates = append(e.gates, gate{version: e.version})
-			c.enqueue(e)
+			if effect.Finish {
+				c.enqueueShared(at, e)
+			} else {
+				c.enqueue(e)
+			}
 		case txn.Note:
 			c.note(at, e)
 		case txn.Wake:
@@ -544,6 +557,9 @@ func (c *Core) NextWake() int64 {
 	}
 	if len(c.deletes) > 0 {
 		next = earlier(next, c.deletes[0].notedAt+c.lim.DeleteDelayMillis)
+	}
+	if due := c.writesDueAt(); due != 0 {
+		next = earlier(next, due)
 	}
 	return next
 }

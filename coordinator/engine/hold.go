@@ -168,6 +168,7 @@ func (c *Core) Keep(n int) {
 	if hs == nil || !hs.ready {
 		return
 	}
+	c.releaseWrites()
 	for _, gid := range slices.Sorted(maps.Keys(hs.txs)) {
 		if e := hs.txs[gid]; !e.stored && e.saved == e.version {
 			e.version++
@@ -292,6 +293,7 @@ func WorkflowCallback(custom string) (name string, data []byte) {
 
 // FlushAll makes every note and delete work for the next batch, whatever its age, and all that Keep keeps.
 func (c *Core) FlushAll(at int64) {
+	c.share(false)
 	for _, n := range c.Held() {
 		c.Keep(n)
 	}

@@ -256,6 +256,8 @@ type Call struct {
 	Results []BranchResult
 	// WantResult: the answer's body is kept for later branches.
 	WantResult bool
+	// MayWait lets the call wait up to ShareWait for the next batch to its participant.
+	MayWait bool
 }
 
 // BegunMark returns the value of the header Lockstep-Begun, or "". An unknown time becomes the earliest one for a confirm

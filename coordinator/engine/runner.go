@@ -15,6 +15,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/mutant"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
+	"github.com/lockstep-tx/lockstep/region/batching"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
@@ -54,6 +55,8 @@ type Config struct {
 	Shards Shards
 	// LossBound is nil if unreplicated commits may have any age.
 	LossBound LossBound
+	// WaitingCalls is the Invoker's, or nil if no call may wait.
+	WaitingCalls CallFlusher
 }
 
 func (c Config) withDefaults() Config {
@@ -117,6 +120,8 @@ func (nobody) Sampled(Gauges)                         {}
 // are safe for concurrent use. It does nothing before Run.
 type Runner struct {
 	space spaceAlarm
+	// writes counts the records that are stored or deleted, about four for each transaction.
+	writes batching.Traffic
 
 	cfg     Config
 	store   Store
@@ -168,6 +173,7 @@ func NewRunner(cfg Config, store Store, journal Journal, invoker Invoker, forwar
 	r.losing.turns = make(chan struct{}, handBacksAtOnce)
 	r.core = NewCore(cfg.Self.ID, cfg.Limits, r.known)
 	r.core.defaults = cfg.Defaults
+	r.core.sharing.holdsCalls = cfg.WaitingCalls != nil
 	if cfg.Regions != nil {
 		r.core.recovering = r.recovering
 		r.core.owner = r.owner
@@ -286,6 +292,7 @@ func (r *Runner) loop(ctx context.Context) error {
 	for {
 		q := r.inbox.take()
 		at := r.clock.NowMillis()
+		r.core.share(r.mayShare())
 		for _, m := range q {
 			m.deliver(r, at)
 		}
@@ -333,6 +340,9 @@ func (r *Runner) perform(at int64) {
 	out := r.core.Drain()
 	for _, c := range out.Calls {
 		r.invoker.Start(c, r.called)
+	}
+	if out.FlushCalls && r.cfg.WaitingCalls != nil {
+		r.cfg.WaitingCalls.Flush()
 	}
 	if len(out.Rows) > 0 {
 		r.rows.put(out.Rows)
@@ -408,6 +418,7 @@ func (r *Runner) feed(ctx context.Context) {
 		}
 		r.writing++
 		r.pacing.began(r.core, w)
+		r.writes.Count(time.Now(), len(w.items))
 		select {
 		case r.batches <- w:
 		case <-ctx.Done():

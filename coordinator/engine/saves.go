@@ -7,6 +7,7 @@ import (
 
 // enqueue puts e among what is saved next.
 func (c *Core) enqueue(e *entry) {
+	e.hasWaitingWrite = false
 	if e.queued {
 		return
 	}
@@ -51,8 +52,11 @@ func (c *Core) Flush(at int64) {
 		e := c.deletes[0]
 		c.deletes = c.deletes[1:]
 		if e.slot.txs[e.tx.State.Gid] == e {
-			c.enqueue(e)
+			c.enqueueShared(at, e)
 		}
+	}
+	if due := c.writesDueAt(); due != 0 && (at >= due || c.hasStoreWrite()) {
+		c.releaseWrites()
 	}
 }
 

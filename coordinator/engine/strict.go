@@ -28,23 +28,40 @@ func (c *Core) isStrict(n int) bool {
 	return owner.Strict
 }
 
-// requireCurrentHomes refuses a client's commit whose holds were checked at a home that has been failed over.
+// requireCurrentHomes refuses a request that rests on a read at a home that has been failed over: a client's commit whose holds
+// were checked there, or an Execute after a provisional read.
 //
-// An account is promoted only after this holder has seen its new epoch and reported its transactions. A commit before that
-// report has its holds recreated, and a later one is refused here and checked again.
+// An account is promoted only after this holder has seen its new epoch and reported its transactions. A request before that
+// report has therefore read the current home, and has its holds recreated. A later one is refused here, and reads again.
+// A holder whose own region is deposed may pass it, but cannot decide.
 func (c *Core) requireCurrentHomes(gid txn.Gid, ev txn.Event) error {
-	submit, isSubmit := ev.(txn.Submit)
-	if !isSubmit || c.owner == nil {
+	if c.owner == nil {
 		return nil
 	}
-	for pair := range strings.FieldsSeq(submit.Spec.Labels[txn.HomesLabel]) {
+	switch e := ev.(type) {
+	case txn.Submit:
+		return c.requireHomes(e.Spec.Labels[txn.HomesLabel], txn.Error{Code: txn.CodeUnchecked, Gid: gid, Text: "an account has moved while its hold was checked; repeat the commit"})
+	case txn.Execute:
+		homes := e.Spec.Labels[txn.HomesLabel]
+		moved := txn.Error{Code: txn.CodeStaleEpoch, Gid: gid, Text: "an account may have moved since it was read, so this request has changed nothing; read the accounts again"}
+		// A slot that was taken without the arbiter may know older owners than its previous holder has reported for.
+		if hs := c.slots[slot.Of(string(gid))]; homes != "" && (hs.generation < 0 || !c.isStrict(hs.n)) {
+			return new(moved)
+		}
+		return c.requireHomes(homes, moved)
+	}
+	return nil
+}
+
+func (c *Core) requireHomes(homes string, moved txn.Error) error {
+	for pair := range strings.FieldsSeq(homes) {
 		var n int
 		var epoch slot.Epoch
 		if _, err := fmt.Sscanf(pair, "%d:%d", &n, &epoch); err != nil || n < 0 || n >= slot.Count {
-			return &txn.Error{Code: txn.CodeInvalid, Gid: gid, Text: "labels: only the coordinator sets " + txn.HomesLabel}
+			return &txn.Error{Code: txn.CodeInvalid, Gid: moved.Gid, Text: "labels: " + txn.HomesLabel + " must have SLOT:EPOCH pairs, separated by spaces"}
 		}
 		if owner, _ := c.owner(n); owner.Epoch > epoch {
-			return &txn.Error{Code: txn.CodeUnchecked, Gid: gid, Text: "an account has moved while its hold was checked; repeat the commit"}
+			return new(moved)
 		}
 	}
 	return nil

@@ -46,8 +46,10 @@ type lane struct {
 	refusedTill time.Time
 	apart       map[string]bool // paths of this address that the offer does not cover
 	waiting     []job
-	young, slow int  // batches under way
-	gathering   bool // a launch is scheduled
+	young, slow int   // batches under way
+	gathering   bool  // a launch is scheduled
+	held        []job // see held.go
+	heldTimer   *time.Timer
 }
 
 // laneOf names the lane that a call may share; "" if it must go by itself.

@@ -128,6 +128,9 @@ type Invoker struct {
 	ended  chan struct{}
 	end    sync.Once
 
+	holding   sync.Map // *lane to *destination, for lanes with held calls
+	shareWait time.Duration
+
 	lastUnrouted atomic.Int64 // the Unix second of the last warning
 }
 
@@ -148,7 +151,7 @@ func New(cfg Config) *Invoker {
 	}
 	v := &Invoker{
 		cfg: cfg, dial: cfg.Allow.dialer(dialer), dests: map[string]*destination{}, lives: lives, cancel: cancel,
-		idle: make(chan task), ended: make(chan struct{}),
+		idle: make(chan task), ended: make(chan struct{}), shareWait: engine.ShareWait,
 	}
 	v.http = pool[route, *http.Transport]{open: v.newTransport, close: (*http.Transport).CloseIdleConnections, maxAge: cfg.ConnectionAge}
 	v.grpc = pool[discovery.Target, *grpc.ClientConn]{open: v.newConn, close: func(c *grpc.ClientConn) { c.Close() }, maxAge: cfg.ConnectionAge}
@@ -163,6 +166,7 @@ var dialer = net.Dialer{Timeout: 3 * time.Second, KeepAlive: 15 * time.Second}
 // Close ends every call under way with Unknown and waits for that.
 func (v *Invoker) Close() {
 	v.cancel()
+	v.Flush()
 	v.wg.Wait()
 	v.end.Do(func() { close(v.ended) })
 	v.http.retireAll()
@@ -227,8 +231,13 @@ func (v *Invoker) Start(c *engine.Call, done func(engine.CallResult)) {
 			done(queueFull(c, now))
 			return
 		}
-		ln.waiting = append(ln.waiting, job{c, done})
-		v.launchFor(c, d, ln)
+		if c.MayWait && len(ln.waiting) == 0 && len(ln.held) < batchCallsMax-1 {
+			v.hold(d, ln, job{c, done})
+		} else {
+			v.release(ln)
+			ln.waiting = append(ln.waiting, job{c, done})
+			v.launchFor(c, d, ln)
+		}
 		d.mu.Unlock()
 		return
 	}

@@ -289,7 +289,7 @@ func (s *Server) build(ctx context.Context) error {
 	s.runner = engine.NewRunner(engine.Config{
 		Self: s.member, Limits: engine.Limits{LiveMax: c.LiveMax, UnsavedMax: c.UnsavedMax}, MemberTTL: c.MemberTtl, KeepFinished: c.KeepFinished,
 		Regions: s.beyond(), Log: s.log, Observer: countedCalls{s.observer(s.metrics), s},
-		JournalGuard: journalGuard, Shards: s.engineShards(), LossBound: lossBound{s},
+		JournalGuard: journalGuard, Shards: s.engineShards(), LossBound: lossBound{s}, WaitingCalls: s.invoker,
 		Defaults: engine.Defaults{Timeout: c.TimeoutToFail, RequestTimeout: c.RequestTimeout, RetryInterval: c.RetryInterval},
 	}, s.witnessedStore(), s.journal, s.planner.GuardTries(s.tracer.Calls(s.invoker)), s.peers, s.clock)
 	if err := s.buildRegions(); err != nil {

@@ -45,7 +45,7 @@ func (s *State) MayRepeat() bool { return s.Labels[MayRepeatLabel] != "" }
 // that the failed region has posted. It is not stored.
 const ComparedLabel = "lockstep.compared"
 
-// HomesLabel, in a Submit, has the epochs of the account slots whose holds were checked, as SLOT:EPOCH separated by spaces. It is not stored.
+// HomesLabel, in a Submit or an Execute, has the epochs of the account slots that were read for it, as SLOT:EPOCH separated by spaces. It is not stored.
 const HomesLabel = "lockstep.homes"
 
 // BranchDigest identifies the registered branches. It is the value for Spec.Checked.

@@ -39,9 +39,12 @@ func (w *work) admitLabels(labels map[string]string) (map[string]string, error) 
 			return nil, w.s.refuse(CodeInvalid, "labels: only the coordinator sets %s", name)
 		}
 	}
-	if _, isCopied := labels[CauseLabel]; isCopied { // A client may take the labels of an aborted attempt for its next one.
-		labels = maps.Clone(labels)
-		delete(labels, CauseLabel)
+	// A client may take the labels of an aborted attempt for its next one. The engine has applied HomesLabel.
+	for _, name := range []string{CauseLabel, HomesLabel} {
+		if _, isSet := labels[name]; isSet {
+			labels = maps.Clone(labels)
+			delete(labels, name)
+		}
 	}
 	text, isSet := labels[EpochLabel]
 	if !isSet {
