@@ -159,17 +159,21 @@ func conditions(n int, epoch slot.Epoch, generation int64) []clientv3.Cmp {
 	}
 }
 
-// underWay bounds the transactions with decisions that are under way at once: what comes is sent at once, and waits for none
-// before it, since the arbiter may be a long round trip away.
+// underWay bounds the transactions with decisions that are under way at once. Up to that, none waits for an earlier one, since the
+// arbiter may be a long round trip away.
 const underWay = 16
 
-// batcher shares transactions between decisions that come while underWay others are on their way. Their order means nothing:
-// each compares what it writes.
+// burstWait is how long a decision waits for others while a transaction is in flight. One batch of tries leads to many decisions.
+const burstWait = 2 * time.Millisecond
+
+// batcher shares transactions between decisions that come together. Their order means nothing: each compares what it writes.
 type batcher struct {
 	a       *Arbiter
 	mu      sync.Mutex
 	waiting []*deciding
 	running int
+	// starting counts the running workers that have not taken their first decisions.
+	starting int
 }
 
 type deciding struct {
@@ -193,9 +197,10 @@ func (b *batcher) do(ctx context.Context, d Decision) ([]byte, error) {
 	w := &deciding{ctx: ctx, d: d, done: make(chan decided, 1)}
 	b.mu.Lock()
 	b.waiting = append(b.waiting, w)
-	if b.running < underWay {
+	if b.running < underWay && len(b.waiting) > b.starting*sharedMax {
+		go b.run(b.running > 0)
 		b.running++
-		go b.run()
+		b.starting++
 	}
 	b.mu.Unlock()
 	select {
@@ -206,9 +211,15 @@ func (b *batcher) do(ctx context.Context, d Decision) ([]byte, error) {
 	}
 }
 
-func (b *batcher) run() {
-	for {
+func (b *batcher) run(isBusy bool) {
+	if isBusy {
+		time.Sleep(burstWait)
+	}
+	for isFirst := true; ; isFirst = false {
 		b.mu.Lock()
+		if isFirst {
+			b.starting--
+		}
 		if len(b.waiting) == 0 {
 			b.running--
 			b.mu.Unlock()

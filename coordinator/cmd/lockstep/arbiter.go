@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"net"
 	"os"
+	"time"
 
 	"github.com/lockstep-tx/lockstep/region/arbiter"
 )
@@ -26,9 +27,10 @@ type arbiterCmd struct {
 	TlsKey  string   `help:"Key of --tls-cert." placeholder:"FILE"`
 	TlsCa   string   `name:"tls-ca" help:"CA of the clients' and the other members' certificates." placeholder:"FILE"`
 
-	MemberNames []string `name:"tls-member-names" help:"CommonNames of the members' certificates. No other certificate may connect to --peer." placeholder:"NAME"`
-	ListenHost  string   `help:"IP address to listen on, such as 0.0.0.0. --client and --peer may then be host names." placeholder:"IP"`
-	HealthAddr  string   `help:"Serve /healthz and /readyz here, over plain HTTP. /readyz needs a majority of the members." placeholder:"HOST:PORT"`
+	MemberNames  []string `name:"tls-member-names" help:"CommonNames of the members' certificates. No other certificate may connect to --peer." placeholder:"NAME"`
+	ListenHost   string   `help:"IP address to listen on, such as 0.0.0.0. --client and --peer may then be host names." placeholder:"IP"`
+	AvoidLeading bool     `help:"Pass the leadership to another member within two minutes. Set it only at a site without coordinators: the leader's region saves a round trip for each decision."`
+	HealthAddr   string   `help:"Serve /healthz and /readyz here, over plain HTTP. /readyz needs a majority of the members." placeholder:"HOST:PORT"`
 
 	CoordinatorNames []string `name:"tls-coordinator-names" help:"CommonNames of the coordinators' certificates. With it, any other certificate needs OU=admin to force a failover or to change participants, regions or policies." placeholder:"NAME"`
 	exposureFlags
@@ -86,6 +88,9 @@ func (c *arbiterCmd) Run(e *env) error {
 	}
 	defer m.Close()
 	probes.member.Store(m)
+	if c.AvoidLeading {
+		go m.AvoidLeading(e.ctx, time.Minute, log)
+	}
 	log.Info("arbiter member serves", "name", c.Name, "client", c.Client)
 	select {
 	case err := <-m.Err():
