@@ -26,6 +26,7 @@ type ReadRequest struct {
 	Participant   string                 `protobuf:"bytes,1,opt,name=participant,proto3" json:"participant,omitempty"`
 	Accounts      []string               `protobuf:"bytes,2,rep,name=accounts,proto3" json:"accounts,omitempty"`                           // at most 256
 	EveryRegion   bool                   `protobuf:"varint,3,opt,name=every_region,json=everyRegion,proto3" json:"every_region,omitempty"` // ask every region that owns a slot, instead of each account's home
+	Provisional   bool                   `protobuf:"varint,4,opt,name=provisional,proto3" json:"provisional,omitempty"`                    // accept provisional values, which saves asking the arbiter under --survive region
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -81,6 +82,13 @@ func (x *ReadRequest) GetEveryRegion() bool {
 	return false
 }
 
+func (x *ReadRequest) GetProvisional() bool {
+	if x != nil {
+		return x.Provisional
+	}
+	return false
+}
+
 type ReadReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Values        []*AccountValue        `protobuf:"bytes,1,rep,name=values,proto3" json:"values,omitempty"` // one for each account and region asked
@@ -126,15 +134,18 @@ func (x *ReadReply) GetValues() []*AccountValue {
 }
 
 type AccountValue struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Account       string                 `protobuf:"bytes,1,opt,name=account,proto3" json:"account,omitempty"`
-	Region        string                 `protobuf:"bytes,2,opt,name=region,proto3" json:"region,omitempty"`
-	Value         []byte                 `protobuf:"bytes,3,opt,name=value,proto3" json:"value,omitempty"`                                   // the participant's JSON; empty if it gave none
-	Error         string                 `protobuf:"bytes,4,opt,name=error,proto3" json:"error,omitempty"`                                   // why the region could not be read
-	FailedRegion  string                 `protobuf:"bytes,5,opt,name=failed_region,json=failedRegion,proto3" json:"failed_region,omitempty"` // a region that was failed over and may have unreplicated changes to the account
-	Blocked       bool                   `protobuf:"varint,6,opt,name=blocked,proto3" json:"blocked,omitempty"`                              // the at-risk policy blocks the account's debits
-	Format        uint32                 `protobuf:"varint,7,opt,name=format,proto3" json:"format,omitempty"`                                // the version of its own data that the participant may write; 0 means 1
-	Epoch         int64                  `protobuf:"varint,8,opt,name=epoch,proto3" json:"epoch,omitempty"`                                  // of the account's slot; 0 with every_region
+	state        protoimpl.MessageState `protogen:"open.v1"`
+	Account      string                 `protobuf:"bytes,1,opt,name=account,proto3" json:"account,omitempty"`
+	Region       string                 `protobuf:"bytes,2,opt,name=region,proto3" json:"region,omitempty"`
+	Value        []byte                 `protobuf:"bytes,3,opt,name=value,proto3" json:"value,omitempty"`                                   // the participant's JSON; empty if it gave none
+	Error        string                 `protobuf:"bytes,4,opt,name=error,proto3" json:"error,omitempty"`                                   // why the region could not be read
+	FailedRegion string                 `protobuf:"bytes,5,opt,name=failed_region,json=failedRegion,proto3" json:"failed_region,omitempty"` // a region that was failed over and may have unreplicated changes to the account
+	Blocked      bool                   `protobuf:"varint,6,opt,name=blocked,proto3" json:"blocked,omitempty"`                              // the at-risk policy blocks the account's debits
+	Format       uint32                 `protobuf:"varint,7,opt,name=format,proto3" json:"format,omitempty"`                                // the version of its own data that the participant may write; 0 means 1
+	Epoch        int64                  `protobuf:"varint,8,opt,name=epoch,proto3" json:"epoch,omitempty"`                                  // of the account's slot; 0 with every_region
+	Survives     bool                   `protobuf:"varint,9,opt,name=survives,proto3" json:"survives,omitempty"`                            // the account's slot is under --survive region; false with every_region
+	// The value may come from a region that was failed over. Use it only for an Execute with the label lockstep.homes.
+	Provisional   bool `protobuf:"varint,10,opt,name=provisional,proto3" json:"provisional,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -225,17 +236,32 @@ func (x *AccountValue) GetEpoch() int64 {
 	return 0
 }
 
+func (x *AccountValue) GetSurvives() bool {
+	if x != nil {
+		return x.Survives
+	}
+	return false
+}
+
+func (x *AccountValue) GetProvisional() bool {
+	if x != nil {
+		return x.Provisional
+	}
+	return false
+}
+
 var File_coordinator_api_apipb_accounts_proto protoreflect.FileDescriptor
 
 const file_coordinator_api_apipb_accounts_proto_rawDesc = "" +
 	"\n" +
-	"$coordinator/api/apipb/accounts.proto\x12\vlockstep.v1\"n\n" +
+	"$coordinator/api/apipb/accounts.proto\x12\vlockstep.v1\"\x90\x01\n" +
 	"\vReadRequest\x12 \n" +
 	"\vparticipant\x18\x01 \x01(\tR\vparticipant\x12\x1a\n" +
 	"\baccounts\x18\x02 \x03(\tR\baccounts\x12!\n" +
-	"\fevery_region\x18\x03 \x01(\bR\veveryRegion\">\n" +
+	"\fevery_region\x18\x03 \x01(\bR\veveryRegion\x12 \n" +
+	"\vprovisional\x18\x04 \x01(\bR\vprovisional\">\n" +
 	"\tReadReply\x121\n" +
-	"\x06values\x18\x01 \x03(\v2\x19.lockstep.v1.AccountValueR\x06values\"\xd9\x01\n" +
+	"\x06values\x18\x01 \x03(\v2\x19.lockstep.v1.AccountValueR\x06values\"\x97\x02\n" +
 	"\fAccountValue\x12\x18\n" +
 	"\aaccount\x18\x01 \x01(\tR\aaccount\x12\x16\n" +
 	"\x06region\x18\x02 \x01(\tR\x06region\x12\x14\n" +
@@ -244,7 +270,10 @@ const file_coordinator_api_apipb_accounts_proto_rawDesc = "" +
 	"\rfailed_region\x18\x05 \x01(\tR\ffailedRegion\x12\x18\n" +
 	"\ablocked\x18\x06 \x01(\bR\ablocked\x12\x16\n" +
 	"\x06format\x18\a \x01(\rR\x06format\x12\x14\n" +
-	"\x05epoch\x18\b \x01(\x03R\x05epoch2D\n" +
+	"\x05epoch\x18\b \x01(\x03R\x05epoch\x12\x1a\n" +
+	"\bsurvives\x18\t \x01(\bR\bsurvives\x12 \n" +
+	"\vprovisional\x18\n" +
+	" \x01(\bR\vprovisional2D\n" +
 	"\bAccounts\x128\n" +
 	"\x04Read\x12\x18.lockstep.v1.ReadRequest\x1a\x16.lockstep.v1.ReadReplyB7Z5github.com/lockstep-tx/lockstep/coordinator/api/apipbb\x06proto3"
 

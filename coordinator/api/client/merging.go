@@ -23,17 +23,23 @@ const (
 type Merging struct {
 	*Client
 	participant string
-	merger      batching.Merger[*AccountValue]
-	pacer       batching.Pacer
-	executing   atomic.Int64
+	// mergers are by ReadRequest.Provisional.
+	mergers   map[bool]*batching.Merger[*AccountValue]
+	pacer     batching.Pacer
+	executing atomic.Int64
 	// separateUntil is when reads may be merged again, in Unix milliseconds.
 	separateUntil atomic.Int64
 }
 
 // MergeReads returns a client that merges the reads of one participant. It uses c's connection.
 func (c *Client) MergeReads(participant string) *Merging {
-	m := &Merging{Client: c, participant: participant}
-	m.merger = batching.Merger[*AccountValue]{Fetch: m.fetch, Timeout: mergedReadTimeout, Interval: m.interval}
+	m := &Merging{Client: c, participant: participant, mergers: map[bool]*batching.Merger[*AccountValue]{}}
+	for _, provisional := range []bool{false, true} {
+		fetch := func(ctx context.Context, accounts []string) (map[string]*AccountValue, error) {
+			return m.fetch(ctx, accounts, provisional)
+		}
+		m.mergers[provisional] = &batching.Merger[*AccountValue]{Fetch: fetch, Timeout: mergedReadTimeout, Interval: m.interval}
+	}
 	return m
 }
 
@@ -53,7 +59,7 @@ func (m *Merging) Read(ctx context.Context, request *ReadRequest) ([]*AccountVal
 	if !mergeable || m.interval() == 0 || time.Now().UnixMilli() < m.separateUntil.Load() {
 		return m.Client.Read(ctx, request)
 	}
-	found, _, err := m.merger.Read(ctx, request.GetAccounts())
+	found, _, err := m.mergers[request.GetProvisional()].Read(ctx, request.GetAccounts())
 	values := make([]*AccountValue, len(request.GetAccounts()))
 	for i, account := range request.GetAccounts() {
 		values[i] = found[account]
@@ -70,8 +76,8 @@ func (m *Merging) Read(ctx context.Context, request *ReadRequest) ([]*AccountVal
 
 func (m *Merging) interval() time.Duration { return m.pacer.Interval(int(m.executing.Load())) }
 
-func (m *Merging) fetch(ctx context.Context, accounts []string) (map[string]*AccountValue, error) {
-	values, err := m.Client.Read(ctx, &ReadRequest{Participant: m.participant, Accounts: accounts})
+func (m *Merging) fetch(ctx context.Context, accounts []string, provisional bool) (map[string]*AccountValue, error) {
+	values, err := m.Client.Read(ctx, &ReadRequest{Participant: m.participant, Accounts: accounts, Provisional: provisional})
 	found := make(map[string]*AccountValue, len(values))
 	for _, value := range values {
 		found[value.GetAccount()] = value

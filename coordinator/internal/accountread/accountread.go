@@ -27,6 +27,7 @@ const (
 	maxAccounts    = batching.MaxKeys
 	maxAnswerBytes = 3 << 20 // below gRPC's default message limit
 	regionTimeout  = 2 * time.Second
+	recentlyHeard  = 2 * time.Second // The arbiter is asked every second.
 )
 
 // Server implements apipb.AccountsServer. The zero value serves a coordinator without regions.
@@ -43,6 +44,8 @@ type Server struct {
 	ConfirmOwners func(ctx context.Context, owners *slot.Map, slots ...int) error
 	// MayBeDeposed fails a read without accounts, which is the participants' readiness probe. It may be nil.
 	MayBeDeposed func() bool
+	// Heard returns when the arbiter last answered, in Unix milliseconds. If it is nil, no read is provisional.
+	Heard func() int64
 	// Count, unless nil, gets the result of each read in a region. A caller that leaves at once is not counted.
 	Count func(database, region string, took time.Duration, err error)
 
@@ -73,6 +76,12 @@ func (s *Server) Read(ctx context.Context, in *apipb.ReadRequest) (*apipb.ReadRe
 		return nil, status.Errorf(codes.PermissionDenied, "the caller's tenant may not read these accounts; list it with lockstep participant set %s --tenant", participant.Name)
 	}
 	values := s.readAt(ctx, in, participant, owners)
+	if in.GetProvisional() && s.maySkipConfirmation(values) {
+		for _, v := range values {
+			v.Provisional = true
+		}
+		return &apipb.ReadReply{Values: values}, nil
+	}
 	err := s.confirm(ctx, owners, values)
 	if newer := s.Owners(); err != nil && survival.EpochSum(newer) > survival.EpochSum(owners) { // The accounts may have a new home.
 		values = s.readAt(ctx, in, participant, newer)
@@ -119,6 +128,12 @@ func (s *Server) readAt(ctx context.Context, in *apipb.ReadRequest, participant 
 	return all
 }
 
+// maySkipConfirmation has no part in safety. A region that has lost the arbiter confirms, so that its clients fail before they hold money.
+func (s *Server) maySkipConfirmation(values []*apipb.AccountValue) bool {
+	needsConfirmation := func(v *apipb.AccountValue) bool { return !v.Survives || v.Error != "" || len(v.Value) == 0 }
+	return s.Heard != nil && time.Since(time.UnixMilli(s.Heard())) < recentlyHeard && !slices.ContainsFunc(values, needsConfirmation)
+}
+
 // confirm fails if a value may come from a deposed region. A failover promotes no account before it has taken all of that
 // region's slots, so any one of them shows it.
 func (s *Server) confirm(ctx context.Context, owners *slot.Map, values []*apipb.AccountValue) error {
@@ -156,6 +171,7 @@ func (s *Server) route(in *apipb.ReadRequest, owners *slot.Map) (values []*apipb
 			}
 			if !in.GetEveryRegion() {
 				v.Epoch = int64(owner.Epoch)
+				v.Survives = owner.Strict
 			}
 			if owner.MayLackCommits() {
 				v.FailedRegion = s.RegionName(owner.Lost.Region())

@@ -3,11 +3,13 @@ package balance
 import (
 	"context"
 	"encoding/json"
+	"strconv"
 	"testing"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/api/apipb"
 	"github.com/lockstep-tx/lockstep/coordinator/api/client"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/core"
 	"github.com/lockstep-tx/lockstep/participants/payment"
 )
 
@@ -65,4 +67,26 @@ func TestStampedPaymentThatIsAnsweredAtItsCommitIsFoundPaid(t *testing.T) {
 		t.Errorf("three payments took %d transactions", n)
 	}
 	f.counted(300, 0, 7)
+}
+
+func TestStampedPaymentIsAnsweredAtItsCommitOnlyIfItSurvivesARegion(t *testing.T) {
+	f := newFixture(t)
+	coordinator := &slowConfirms{fixture: f}
+	f.service.coordinator = coordinator
+	for _, survives := range []bool{false, true} {
+		f.edit = func(v *client.AccountValue) { v.Survives = survives }
+		f.want(pay, order(strconv.FormatBool(survives), "ann", 500), 200, `"paid"`)
+		if isEarly := coordinator.unconfirmed != nil; isEarly != survives {
+			t.Fatalf("survives: %v; answered before the confirms: %v", survives, isEarly)
+		}
+	}
+	brief, cancel := context.WithDeadline(t.Context(), time.Now())
+	defer cancel()
+	closing := statusRequest{Status: core.StatusClosed}
+	closing.Kind, closing.ID = core.KindBuyer, "ann"
+	if _, err := f.service.setStatus(brief, closing); !core.Retryable(err) {
+		t.Errorf("closing the buyer whose last money is being confirmed: %v", err)
+	}
+	f.edit = nil // The mode ends.
+	f.want(reverse, reversal("true", "v"), 200, `"state":"reversed","amount":500`)
 }

@@ -9,6 +9,7 @@ import (
 	"database/sql"
 	"log/slog"
 	"net/http"
+	"sync/atomic"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/api/client"
@@ -51,7 +52,7 @@ type Options struct {
 type Service struct {
 	// TargetLatency is how long an admitted request should take under overload; 0 admits every request. Set it before Handler.
 	TargetLatency time.Duration
-	// AnswerAtCommit answers a payment before its confirms; see atcommit.go. Set it before Handler.
+	// AnswerAtCommit answers a payment before its confirms even without --survive region; see atcommit.go. Set it before Handler.
 	AnswerAtCommit bool
 	// Time replaces the clock that dates payments, for tests. It may be nil.
 	Time func() time.Time
@@ -62,6 +63,8 @@ type Service struct {
 	coordinator Coordinator
 	log         *slog.Logger
 	pause       recheck.Pause // nil except in tests
+	// hasSeenSurvival stays set, because a confirm can outlast the end of --survive region.
+	hasSeenSurvival atomic.Bool
 	// replicaReads serves readReplicas. Its results are shared, and must not be changed.
 	replicaReads *batching.Merger[replicated.Reading[core.Account]]
 

@@ -1,6 +1,7 @@
 package balance
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -32,6 +33,8 @@ type pass struct {
 	view    core.View
 	// waitUntil is when the caller stops waiting for an outcome.
 	waitUntil time.Time
+	// mayBeProvisional applies to the next read; see core.Provisionally.
+	mayBeProvisional bool
 }
 
 // handle runs f until it ends without ErrBusy or the caller's deadline passes. id is the account that the call is about.
@@ -61,6 +64,7 @@ func serve[T any](ctx context.Context, s *Service, id string, intent core.Intent
 // run steps a request to its end. It returns the zero T if the request has no result.
 func run[T any](ctx context.Context, p *pass, intent core.Intent) (T, error) {
 	request, action := core.Begin(p.service.name, intent, p.view)
+	var provisionalHomes string
 	for {
 		p.view = request.View
 		if end, finished := action.(core.Finish); finished {
@@ -75,6 +79,13 @@ func run[T any](ctx context.Context, p *pass, intent core.Intent) (T, error) {
 			answer = core.Answer{Kind: core.Failed, Err: err}
 		}
 		request, action = core.Step(request, answer, p.service.now().UnixMilli())
+		if provisionalHomes = cmp.Or(provisionalHomes, answer.Accounts.ProvisionalHomes()); provisionalHomes == "" {
+			continue
+		}
+		if action = core.Provisionally(action, answer, provisionalHomes); action == nil {
+			provisionalHomes = ""
+			request, action = core.Begin(p.service.name, intent, nil)
+		}
 	}
 }
 
@@ -88,7 +99,8 @@ func (s *Service) now() time.Time {
 func (p *pass) perform(ctx context.Context, action core.Action) (core.Answer, error) {
 	switch action := action.(type) {
 	case core.Read:
-		accounts, err := p.service.load(ctx, action.IDs...)
+		accounts, err := p.service.loadView(ctx, action.IDs, p.mayBeProvisional)
+		p.mayBeProvisional = false
 		return core.Answer{Kind: core.Loaded, Accounts: accounts}, err
 	case core.Screen:
 		denied, err := p.screen(ctx, action)

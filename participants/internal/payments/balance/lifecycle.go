@@ -113,5 +113,15 @@ func (s *Service) setStatus(ctx context.Context, in statusRequest) (any, error) 
 			return nil, err
 		}
 	}
-	return serve[any](ctx, s, "", core.SetStatus{Buyer: in.ID, Status: in.Status})
+	return handle(ctx, s, "", func(ctx context.Context, p *pass) (any, error) {
+		buyer, err := p.read(ctx, core.AccountID(core.KindBuyer, "", in.ID))
+		if err != nil {
+			return nil, err
+		}
+		// A hold may belong to a payment that was already answered.
+		if in.Status == core.StatusClosed && s.mayHaveAnsweredEarly() && buyer.Available() == 0 && buyer.Holds > 0 {
+			return nil, core.ErrBusy
+		}
+		return run[any](ctx, p, core.SetStatus{Buyer: in.ID, Status: in.Status})
+	})
 }

@@ -18,7 +18,12 @@ func (s *Service) PreOrder(ctx context.Context, in payment.OrderRequest, idempot
 // serveOrder is serve for a request whose repeat returns the order's present state, such as its refunded amount.
 func serveOrder[T any](ctx context.Context, s *Service, subject, orderID string, intent core.Intent) (T, error) {
 	return handle(ctx, s, subject, func(ctx context.Context, p *pass) (none T, _ error) {
+		pay, isPayment := intent.(core.Pay)
+		p.mayBeProvisional = isPayment && pay.Prefetch == "" // The risk rules store what they derive from a prefetched history.
 		result, err := run[T](ctx, p, intent)
+		if err == nil && !isPayment {
+			err = s.awaitConfirm(ctx, p.view[orderID])
+		}
 		if order := p.view[orderID]; err == nil && len(order.Pending)+len(order.Events) > 0 {
 			if err := s.requireCurrent(ctx, order); err != nil {
 				return none, err
@@ -49,7 +54,10 @@ func (p *pass) readOrder(ctx context.Context, id string) (core.Snapshot, error) 
 	if err != nil {
 		return order, err
 	}
-	return order, p.service.requireCurrent(ctx, order)
+	if err := p.service.requireCurrent(ctx, order); err != nil {
+		return order, err
+	}
+	return order, p.service.awaitConfirm(ctx, order)
 }
 
 // requireCurrent refuses a replica's order under --survive region, because this region may be deposed.

@@ -48,9 +48,6 @@ func withPayment[T any](ctx context.Context, s *Service, paymentID string, f fun
 			return none, err
 		}
 		order, err := p.readOrder(ctx, id)
-		if err == nil {
-			err = s.awaitConfirm(ctx, order)
-		}
 		switch {
 		case err != nil:
 			return none, err

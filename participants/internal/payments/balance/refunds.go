@@ -39,5 +39,15 @@ func (s *Service) Reverse(ctx context.Context, in payment.ReversalRequest) (*pay
 	if err := in.Check(); err != nil {
 		return nil, err
 	}
-	return serve[*payment.Reversal](ctx, s, core.OrderID(in.Merchant, in.OrderNo), core.Reverse{ReversalRequest: in})
+	id := core.OrderID(in.Merchant, in.OrderNo)
+	return handle(ctx, s, id, func(ctx context.Context, p *pass) (*payment.Reversal, error) {
+		order, err := p.read(ctx, id)
+		if err == nil {
+			err = s.awaitConfirm(ctx, order)
+		}
+		if err != nil {
+			return nil, err
+		}
+		return run[*payment.Reversal](ctx, p, core.Reverse{ReversalRequest: in})
+	})
 }

@@ -114,7 +114,9 @@ func (s *Service) sendUses(group string, write core.BranchCall) *useWrite {
 	defer all.end(w)
 	ctx, cancel := context.WithTimeout(context.Background(), grace)
 	defer cancel()
-	state, err := s.coordinator.Execute(ctx, newTransaction(s.name, w.steps...), client.Decided)
+	tx := newTransaction(s.name, w.steps...)
+	tx.Labels = map[string]string{"lockstep.prompt": "true"} // The payer's next payment waits for the confirm.
+	state, err := s.coordinator.Execute(ctx, tx, client.Decided)
 	if err != nil {
 		w.err = coordinatorProblem("", err)
 	}

@@ -18,10 +18,14 @@ import (
 
 // load reads accounts in their homes. For a home that cannot be read, it takes this region's replica.
 func (s *Service) load(ctx context.Context, ids ...string) (core.View, error) {
+	return s.loadView(ctx, ids, false)
+}
+
+func (s *Service) loadView(ctx context.Context, ids []string, mayBeProvisional bool) (core.View, error) {
 	if len(ids) == 0 {
 		return nil, nil
 	}
-	values, readErr := s.coordinator.Read(ctx, &client.ReadRequest{Participant: s.name, Accounts: ids})
+	values, readErr := s.coordinator.Read(ctx, &client.ReadRequest{Participant: s.name, Accounts: ids, Provisional: mayBeProvisional})
 	var stale []string
 	loaded := core.View{}
 	for _, id := range ids {
@@ -31,6 +35,9 @@ func (s *Service) load(ctx context.Context, ids ...string) (core.View, error) {
 			snap.Stale = coordinatorProblem("", readErr)
 		} else if snap, err = core.SnapshotOf(values[i]); err != nil {
 			return nil, fmt.Errorf("decode account %q: %w", id, err)
+		}
+		if snap.Survives {
+			s.hasSeenSurvival.Store(true)
 		}
 		if snap.Stale != nil {
 			stale = append(stale, id)

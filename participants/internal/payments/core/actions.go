@@ -34,10 +34,14 @@ type Execute struct {
 	IsReceipt bool
 	// MayAnswerAtCommit means that the transaction itself stores all that a repeat needs, so its confirms need not be awaited.
 	MayAnswerAtCommit bool
+	// Survives means that the commit survives the loss of its region.
+	Survives bool
 }
 
-// RequiresEpoch reports whether the coordinator refuses to start the transaction if its slot has moved since the request has read it.
-func (e Execute) RequiresEpoch() bool { return e.Tx.Labels[epochLabel] != "" }
+// RequiresEpoch reports whether the coordinator refuses to start the transaction if a slot has moved since the request has read it.
+func (e Execute) RequiresEpoch() bool {
+	return e.Tx.Labels[epochLabel] != "" || e.Tx.Labels[homesLabel] != ""
+}
 
 // Ask puts questions to the participant; see questions.go. Its answer is Replied, with at least one reply.
 type Ask struct {

@@ -74,7 +74,7 @@ func (r *Request) execute(next State, e Event) Action {
 		}
 		tx.Labels[epochLabel] = strconv.FormatInt(r.task.checkedIn, 10)
 	}
-	return r.await(next, Execute{Tx: tx, Region: r.View[e.Payer()].Region, IsReceipt: e.Receipt != nil,
+	return r.await(next, Execute{Tx: tx, Region: r.View[e.Payer()].Region, IsReceipt: e.Receipt != nil, Survives: r.View[e.Payer()].Survives,
 		MayAnswerAtCommit: next == Executing && e.Stamp != nil && r.task.role == forClient})
 }
 

@@ -21,6 +21,10 @@ type Snapshot struct {
 	Format int
 	// epoch is that of the account's slot.
 	epoch int64
+	// Survives means that the slot is under --survive region.
+	Survives bool
+	// isProvisional means that the home may have been failed over; see provisional.go.
+	isProvisional bool
 }
 
 // View has the accounts that one request has read, by id.
@@ -30,6 +34,8 @@ type View map[string]Snapshot
 func SnapshotOf(value *client.AccountValue) (snap Snapshot, err error) {
 	snap.Region, snap.FailedRegion, snap.blocked = value.GetRegion(), value.GetFailedRegion(), value.GetBlocked()
 	snap.Format, snap.epoch = int(value.GetFormat()), value.GetEpoch()
+	snap.Survives = value.GetSurvives()
+	snap.isProvisional = value.GetProvisional()
 	switch {
 	case value.GetError() != "":
 		kind, _, owner := SplitID(value.GetAccount())
