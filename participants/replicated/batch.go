@@ -83,6 +83,23 @@ func (s *store) Runs(branch string) bool {
 
 // RunBatch implements wholebatch.Runner.
 func (s *store) RunBatch(ctx context.Context, tx *sql.Tx, calls []wholebatch.Call) ([]error, error) {
+	results := make([]error, len(calls))
+	others, err := s.withoutEchoes(ctx, tx, calls)
+	if err != nil {
+		return results, err
+	}
+	running := make([]wholebatch.Call, len(others))
+	for n, i := range others {
+		running[n] = calls[i]
+	}
+	ran, err := s.runLocked(ctx, tx, running)
+	for n, i := range others {
+		results[i] = ran[n]
+	}
+	return results, err
+}
+
+func (s *store) runLocked(ctx context.Context, tx *sql.Tx, calls []wholebatch.Call) ([]error, error) {
 	b := s.newBatch(tx)
 	b.recent = map[string]*recentPostings{}
 	defer b.returnSets()
