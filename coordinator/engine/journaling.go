@@ -2,37 +2,53 @@ package engine
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/mutant"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
+	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
 // rowQueue holds rows on their way to the journal, one per transaction: a finish takes the place of its decision.
 type rowQueue struct {
 	mu     sync.Mutex
-	order  []txn.Gid
-	rows   map[txn.Gid]Row
-	since  map[txn.Gid]time.Time
+	order  []*queuedRow
+	rows   map[txn.Gid]*queuedRow
 	signal chan struct{}
 	taken  time.Time // when rows were last given
 	now    bool      // flush without waiting for company
 }
 
+type queuedRow struct {
+	Row
+	since time.Time
+}
+
+// readyAt is when a row with MayWait joins the next write. Without a finish, that is one turn before its time is up.
+func (r *queuedRow) readyAt() time.Time {
+	if r.Finish.Seq == 0 {
+		return r.since.Add(finishPatience - patientTurn)
+	}
+	return r.since
+}
+
 func newRowQueue() *rowQueue {
-	return &rowQueue{rows: map[txn.Gid]Row{}, since: map[txn.Gid]time.Time{}, signal: make(chan struct{}, 1)}
+	return &rowQueue{rows: map[txn.Gid]*queuedRow{}, signal: make(chan struct{}, 1)}
 }
 
 func (q *rowQueue) put(rows []Row) {
 	now := time.Now()
 	q.mu.Lock()
 	for _, row := range rows {
-		if _, ok := q.rows[row.Gid]; !ok {
-			q.order = append(q.order, row.Gid)
-			q.since[row.Gid] = now
+		if queued := q.rows[row.Gid]; queued != nil {
+			row.MayWait = row.MayWait && queued.MayWait
+			queued.Row = row
+			continue
 		}
-		q.rows[row.Gid] = row
+		q.rows[row.Gid] = &queuedRow{row, now}
+		q.order = append(q.order, q.rows[row.Gid])
 	}
 	q.mu.Unlock()
 	q.wake()
@@ -62,46 +78,79 @@ func (q *rowQueue) len() int {
 // long, as what one costs (here, at the broker and in every other region) hardly grows with its rows; and a decision younger than
 // delay stays for one more: its finish mostly comes before that, and the row is written once. wait is how long to sleep when there
 // is nothing yet.
+//
+// Rows with MayWait have a longer turn. A chain is published without gaps, so they also leave with any other row of their slot.
 func (q *rowQueue) take(delay time.Duration, limit int) (rows []Row, wait time.Duration) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if len(q.order) == 0 {
 		return nil, time.Hour
 	}
-	at, turn, all := time.Now(), delay, true
-	if len(q.order) >= journalCrowd && len(q.order) < limit && !q.now {
-		turn, all = 2*delay, false
-	}
-	if waited := min(at.Sub(q.since[q.order[0]]), at.Sub(q.taken)); waited < turn && len(q.order) < limit && !q.now {
-		return nil, turn - waited
+	at := time.Now()
+	wait, isCrowded := q.untilTurn(at, delay, limit)
+	if wait > 0 {
+		return nil, wait
 	}
 	q.taken = at
-	left := q.order[:0:0]
-	for _, gid := range q.order {
-		row := q.rows[gid]
-		if len(rows) == limit || !all && row.Finish.Seq == 0 && at.Sub(q.since[gid]) < delay {
-			left = append(left, gid)
-			continue
-		}
-		rows = append(rows, row)
-		delete(q.rows, gid)
-		delete(q.since, gid)
+	isDue := func(row *queuedRow) bool {
+		return !row.MayWait && (!isCrowded || row.Finish.Seq != 0 || at.Sub(row.since) >= delay)
 	}
-	q.order = left
+	var hasDueRow [slot.Count]bool
+	for _, row := range q.order {
+		hasDueRow[row.Slot] = hasDueRow[row.Slot] || isDue(row)
+	}
+	q.order = slices.DeleteFunc(q.order, func(row *queuedRow) bool {
+		joins := row.MayWait && (q.now || hasDueRow[row.Slot] || !at.Before(row.readyAt()))
+		if len(rows) == limit || !isDue(row) && !joins {
+			return false
+		}
+		rows = append(rows, row.Row)
+		delete(q.rows, row.Gid)
+		return true
+	})
 	return rows, 0
+}
+
+// untilTurn returns the time until the next write, and whether young decisions then stay for their finish.
+func (q *rowQueue) untilTurn(at time.Time, delay time.Duration, limit int) (wait time.Duration, isCrowded bool) {
+	wait = finishPatience
+	sinceTaken := at.Sub(q.taken)
+	var urgent, ready int
+	var urgentFor time.Duration
+	for _, row := range q.order {
+		if row.MayWait {
+			readyFor := at.Sub(row.readyAt())
+			if wait = min(wait, patientTurn-min(readyFor, sinceTaken)); readyFor >= 0 {
+				ready++
+			}
+		} else if urgent++; urgent == 1 {
+			urgentFor = at.Sub(row.since)
+		}
+		if q.now || urgent+ready >= limit {
+			return 0, false
+		}
+	}
+	if isCrowded = urgent >= journalCrowd; isCrowded {
+		delay *= 2
+	}
+	if urgent > 0 {
+		wait = min(wait, delay-min(urgentFor, sinceTaken))
+	}
+	return wait, isCrowded
 }
 
 // putBack returns rows that could not be written; what came since wins.
 func (q *rowQueue) putBack(rows []Row) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	order := make([]txn.Gid, 0, len(rows)+len(q.order))
+	order := make([]*queuedRow, 0, len(rows)+len(q.order))
 	for _, row := range rows {
-		if _, ok := q.rows[row.Gid]; !ok {
-			q.rows[row.Gid] = row
-			q.since[row.Gid] = time.Now().Add(-time.Hour)
-			order = append(order, row.Gid)
+		if newer := q.rows[row.Gid]; newer != nil {
+			newer.MayWait = newer.MayWait && row.MayWait
+			continue
 		}
+		q.rows[row.Gid] = &queuedRow{row, time.Now().Add(-time.Hour)}
+		order = append(order, q.rows[row.Gid])
 	}
 	q.order = append(order, q.order...)
 }
@@ -110,6 +159,9 @@ const (
 	journalBatchRows = 1000
 	// journalCrowd is from how many rows on a turn is longer: fewer are rather written dear than late.
 	journalCrowd = 32
+	// patientTurn is the time between writes while every row has MayWait. Such a row waits up to finishPatience for its finish.
+	patientTurn    = 250 * time.Millisecond
+	finishPatience = time.Second
 )
 
 // journalLoop takes rows to the journal in batches. A record leaves the store only after the journal has it.

@@ -321,6 +321,9 @@ type Row struct {
 	DecisionEpoch, FinishEpoch uint64
 	// IsNewFinish is record.Event.IsNew of the finish. It is not stored.
 	IsNewFinish bool `json:"-"`
+	// MayWait lets the row reach the journal later. It means that the arbiter has the decision in a strict epoch, that nothing
+	// such as a message depends on the row, and that traffic is steady. It is not stored.
+	MayWait bool `json:"-"`
 }
 
 // Filter of a listing. Zero fields do not filter.
