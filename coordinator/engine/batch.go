@@ -230,6 +230,7 @@ func (c *Core) durable(at int64, it *written) {
 	if it.decision || it.finish {
 		row := rowOf(e)
 		row.IsNewFinish = it.finish
+		row.MayWait = c.mayWait(e)
 		c.out.Rows = append(c.out.Rows, row)
 		ch := changeOf(e, at)
 		ch.Decided = it.decision

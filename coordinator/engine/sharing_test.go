@@ -51,7 +51,11 @@ func (p *sharedPayment) decide(t *testing.T) *Call {
 	}
 	p.stored = w.Batch.Puts[0].Value
 	p.Written(1, w, Durable, nil)
-	return p.Drain().Calls[0]
+	out := p.Drain()
+	if p.want == WantDecided && out.Rows[0].MayWait != out.Calls[0].MayWait {
+		t.Errorf("the row and the call differ in MayWait: %+v", out)
+	}
+	return out.Calls[0]
 }
 
 func (p *sharedPayment) writtenAt(at int64) int {
