@@ -57,6 +57,7 @@ func (b *batch) markIntact(ctx context.Context, ending []entry, mayRepeat map[st
 			postings[a.id] = a.Posted - a.Folded
 		}
 	}
+	b.clearKnownNew(ending, postings)
 	if err := b.subtractEntries(ctx, pending, holds); err != nil {
 		return err
 	}
@@ -76,13 +77,21 @@ func (b *batch) markIntact(ctx context.Context, ending []entry, mayRepeat map[st
 func (b *batch) subtractEntries(ctx context.Context, state string, sums map[string]int64) error {
 	ids := slices.DeleteFunc(slices.Collect(maps.Keys(sums)), func(id string) bool { return sums[id] == 0 })
 	query := b.store.selectEntries() + "AND " + b.store.accountState(state) + " AND account " + bulk.Keys
+	read := map[string][]int64{}
 	err := bulk.Select(ctx, b.tx, b.store.entryTable, query, []any{b.store.name, state}, ids, scanEntries(func(e entry) {
 		if _, wanted := sums[e.Account]; wanted && !e.damaged {
-			sums[e.Account] -= e.fingerprint()
+			fingerprint := e.fingerprint()
+			sums[e.Account] -= fingerprint
+			if state == posted && b.accounts[e.Account].isQuickToCheck() {
+				read[e.Account] = append(read[e.Account], fingerprint)
+			}
 		}
 	}))
 	if err != nil {
 		return fmt.Errorf("read the %s entries of %d accounts: %w", state, len(ids), err)
+	}
+	for id, known := range read {
+		b.store.smallSets.put(id, known)
 	}
 	return nil
 }

@@ -133,6 +133,7 @@ func (a *account) mark(label int64) { a.Revision = max(a.Revision, label) }
 func (a *account) notePosting(e entry) {
 	a.mark(e.label())
 	fingerprint := e.fingerprint()
+	a.store.smallSets.add(a, fingerprint)
 	if e.BegunBy > 0 {
 		a.labelled += fingerprint
 	}
