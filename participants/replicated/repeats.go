@@ -33,12 +33,14 @@ type origin struct {
 	BegunBy int64 `json:"begun_by,omitempty"`
 	// isFirstDelivery means that replication sends it, and has not done so before.
 	isFirstDelivery bool
+	// isFirstConfirm is the same for the coordinator's confirm.
+	isFirstConfirm bool
 	// mayRepeat means that the account's state may include the posting, although no entry says so.
 	mayRepeat bool
 }
 
 func originOf(call *barrier.Call) origin {
-	return origin{BegunBy: call.BegunMillis, isFirstDelivery: call.Apply && !isMarkedAsRepeat(call)}
+	return origin{BegunBy: call.BegunMillis, isFirstDelivery: call.Apply && !isMarkedAsRepeat(call), isFirstConfirm: !call.Apply && !call.Rerun && !call.Repair}
 }
 
 // label returns a value that is at least the label of a posting, whether it is stored or arrives.

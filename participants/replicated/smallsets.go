@@ -51,10 +51,12 @@ func (c *smallSets) add(a *account, fingerprint int64) {
 }
 
 // clearKnownNew sets the sum to 0, which needs no read, for each account at which none of the calls is a repeat.
+// A call that is marked as a possible repeat always reads, so that repairs and recoveries notice lost rows.
 func (b *batch) clearKnownNew(calls []entry, sums map[string]int64) {
 	mustRead := map[string]bool{}
 	for _, e := range calls {
-		if sums[e.Account] != 0 && !b.store.smallSets.excludes(b.accounts[e.Account], e) {
+		isFirst := e.isFirstConfirm || e.isFirstDelivery
+		if sums[e.Account] != 0 && (!isFirst || !b.store.smallSets.excludes(b.accounts[e.Account], e)) {
 			mustRead[e.Account] = true
 		}
 	}
