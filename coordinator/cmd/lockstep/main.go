@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"os"
 	"os/signal"
 	"reflect"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/alecthomas/kong"
 
+	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/config"
 	"github.com/lockstep-tx/lockstep/region/format"
 	"github.com/lockstep-tx/lockstep/region/sqlconn"
@@ -28,6 +30,9 @@ func main() {
 	defer stop()
 	limitReconMemory(os.Args[1:])
 	sqlconn.EnablePipelining()
+	if err := clock.RelaxTimers(); err != nil {
+		slog.Debug("the process will use more CPU time", "err", err)
+	}
 	os.Exit(run(ctx, os.Args[1:], os.Stdout, os.Stderr, os.Getenv))
 }
 

@@ -23,10 +23,16 @@ import (
 
 	"github.com/alecthomas/kong"
 
+	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/participants/payer"
 )
 
-func main() { os.Exit(run(context.Background(), os.Args[1:], os.Stdout, os.Stderr)) }
+func main() {
+	if err := clock.RelaxTimers(); err != nil {
+		slog.Debug("the process will use more CPU time", "err", err)
+	}
+	os.Exit(run(context.Background(), os.Args[1:], os.Stdout, os.Stderr))
+}
 
 type cli struct {
 	Payments         paymentsCmd  `cmd:"" group:"Take payments:" help:"Serve balance, card, WeChat Pay and Alipay payments, with messages, day end and settlement."`
