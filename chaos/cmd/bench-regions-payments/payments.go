@@ -44,6 +44,7 @@ var ownPhases = []phase{
 	{"ordinary", (*benchmark).ordinary},
 	{"peak", (*benchmark).peakAgainstPrevious},
 	{"distance", (*benchmark).distance},
+	{"stores", (*benchmark).stores},
 	{"backup", (*benchmark).backup},
 	{"features", (*benchmark).features},
 	{"latency", (*benchmark).latency},
