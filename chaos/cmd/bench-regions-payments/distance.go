@@ -10,8 +10,6 @@ import (
 	"github.com/lockstep-tx/lockstep/chaos/internal/bench"
 	"github.com/lockstep-tx/lockstep/chaos/internal/checkout"
 	"github.com/lockstep-tx/lockstep/chaos/internal/fill"
-	"github.com/lockstep-tx/lockstep/chaos/netproxy"
-	"github.com/lockstep-tx/lockstep/chaos/proc"
 	"github.com/lockstep-tx/lockstep/coordinator/bench/stats"
 )
 
@@ -28,14 +26,6 @@ var placements = []placement{
 	{name: "merchant far", merchantFar: true, leaderFar: true, roundTrips: 4},
 	{name: "buyer far", buyerFar: true, leaderFar: true, roundTrips: 5},
 	{name: "both far", buyerFar: true, merchantFar: true, leaderFar: true, roundTrips: 4},
-}
-
-// separate adds a round-trip time to every link between the regions.
-func separate(d *proc.Deployment, rtt time.Duration) (err error) {
-	for _, link := range d.Links {
-		err = errors.Join(err, link.Shape(netproxy.Forth, netproxy.Shape{Delay: rtt / 2}), link.Shape(netproxy.Back, netproxy.Shape{Delay: rtt / 2}))
-	}
-	return err
 }
 
 func (b *benchmark) distance(ctx context.Context) error {

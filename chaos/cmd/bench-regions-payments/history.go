@@ -22,15 +22,14 @@ type historyCmd struct {
 	Backlog  int           `help:"Unapplied transactions in the backlog measure." default:"1000"`
 	Delay    time.Duration `help:"Time that the backlog measure adds to each database round trip." default:"20ms"`
 	RTT      time.Duration `help:"Round-trip time to add between the regions." name:"rtt"`
+	Buffers  int           `help:"PostgreSQL's shared buffers in MB. By default the indexes of the larger case fit, as docs/databases.md advises." placeholder:"MB"`
 
 	postgres *proc.Server
-	// offered is half of the small case's peak, in payments per second. Both cases get this load.
-	offered float64
 }
 
 // Validate rejects options that would fail after minutes of filling.
 func (b *historyCmd) Validate() error {
-	if b.Small < 100 || b.Large < b.Small && b.Large != 0 || b.RTT < 0 || b.Clients < 1 || b.Backlog < 1 || b.Duration < 2*time.Second || b.WarmUp <= 0 || b.Delay <= 0 {
+	if b.Small < 100 || b.Large < b.Small && b.Large != 0 || b.RTT < 0 || b.Buffers < 0 || b.Clients < 1 || b.Backlog < 1 || b.Duration < 2*time.Second || b.WarmUp <= 0 || b.Delay <= 0 {
 		return errors.New("the minimums are 100 for --small, --small for --large, and 2s for --duration; the other numbers must be positive")
 	}
 	return nil
@@ -38,16 +37,17 @@ func (b *historyCmd) Validate() error {
 
 func (b *historyCmd) selected(measure string) bool { return slices.Contains(b.Only, measure) }
 
-// postgresSettings let the bulk fill skip the WAL. Commits remain durable.
+// postgresSettings let the bulk fill skip the WAL, and leave checkpoints to their timer. Commits remain durable.
 const postgresSettings = `
 wal_level = minimal
 max_wal_senders = 0
+max_wal_size = 16GB
 ` + statementSettings
 
 // Run takes the selected measures.
 func (b *historyCmd) Run(ctx context.Context) error {
-	fmt.Printf("%s; %v between the regions\n", proc.CompactTopology, b.RTT)
-	return b.withPostgres(ctx, postgresSettings, func(server *proc.Server) error {
+	fmt.Printf("%s; the arbiter has three members; %v between the sites; %d MB of shared buffers\n", proc.CompactTopology, b.RTT, b.buffersMB())
+	return b.withPostgres(ctx, fmt.Sprintf("%s\nshared_buffers = %dMB\n", postgresSettings, b.buffersMB()), func(server *proc.Server) error {
 		b.postgres = server
 		return b.run(ctx)
 	})
@@ -75,8 +75,12 @@ func (b *historyCmd) compare(ctx context.Context) error {
 	small, large := &historyCase{historyCmd: b, orders: b.Small}, &historyCase{historyCmd: b, orders: b.Large, isLarge: true}
 	for _, s := range []*historyCase{small, large} {
 		fmt.Printf("\n== %d orders and buyers\n", s.orders)
-		if err := s.measure(ctx, s.comparison()); err != nil || b.Large == 0 {
+		if err := s.measure(ctx, s.comparison()); err != nil {
 			return err
+		}
+		if b.Large == 0 {
+			b.reportLimits(&small.results)
+			return nil
 		}
 	}
 	b.report(&small.results, &large.results)

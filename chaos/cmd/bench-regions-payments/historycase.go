@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os/exec"
 	"slices"
@@ -9,10 +10,15 @@ import (
 	"syscall"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
+	"github.com/lockstep-tx/lockstep/chaos/internal/bench"
 	"github.com/lockstep-tx/lockstep/chaos/internal/checkout"
 	"github.com/lockstep-tx/lockstep/chaos/internal/fill"
 	"github.com/lockstep-tx/lockstep/chaos/proc"
 	process "github.com/lockstep-tx/lockstep/coordinator/bench/proc"
+	"github.com/lockstep-tx/lockstep/region/arbiter"
+	"github.com/lockstep-tx/lockstep/region/survival"
 )
 
 // historyCase is the deployment of one case.
@@ -21,6 +27,8 @@ type historyCase struct {
 	results
 	orders  int
 	isLarge bool
+	// offered is half of the peak, in payments per second.
+	offered float64
 
 	deployment *proc.Deployment
 	east, west *proc.Region
@@ -36,10 +44,12 @@ type step struct {
 // comparison lists the steps of the small and the large case.
 func (s *historyCase) comparison() []step {
 	return []step{
-		{"fill", true, s.fill},
+		{"fill", true, s.fillAndProtect},
+		{"load the indexes", true, s.loadIndexes},
 		{"throughput", true, s.throughput},
 		{"scan", s.selected("scan"), s.incrementalScan},
 		{"handover", s.selected("handover"), s.handovers},
+		{"leave --survive region", s.failsOverByHand(), s.endProtection},
 		{"failover", s.selected("failover"), s.failover},
 		{"backlog", s.selected("backlog") && s.isLarge, s.failoversWithBacklog},
 		{"count the money", true, s.countMoney},
@@ -49,10 +59,10 @@ func (s *historyCase) comparison() []step {
 
 // measure runs steps on a new deployment.
 func (s *historyCase) measure(ctx context.Context, steps []step) error {
-	topology := &proc.Compact{Postgres: s.postgres, Service: proc.JoinedPayments(nil), LateGateway: true, Links: s.RTT > 0}
+	topology := &proc.Compact{Postgres: s.postgres, Service: proc.JoinedPayments(nil), LateGateway: true, Links: s.RTT > 0, ThreeArbiters: true}
 	return s.withConfig(ctx, proc.Config{Bin: s.Bin, Compact: topology}, func(d *proc.Deployment) error {
 		s.deployment = d
-		if err := separate(d, s.RTT); err != nil {
+		if err := d.SeparateSites(s.RTT); err != nil {
 			return err
 		}
 		return s.takeSteps(ctx, steps)
@@ -111,4 +121,50 @@ func (s *historyCase) lockstep(ctx context.Context, format string, values ...any
 
 func (s *historyCase) fill(ctx context.Context) error {
 	return fill.Orders(ctx, s.deployment, s.postgres, s.orders)
+}
+
+const surviveFlag = "--survive=region"
+
+// fillAndProtect enters the mode with the restart after the fill, whose history belongs to the slots' first epochs.
+func (s *historyCase) fillAndProtect(ctx context.Context) error {
+	for _, r := range s.deployment.Regions {
+		r.Coordinators[0].With(surviveFlag)
+	}
+	if err := s.fill(ctx); err != nil {
+		return err
+	}
+	return s.deployment.AwaitProtection(ctx)
+}
+
+func (s *historyCase) failsOverByHand() bool {
+	return s.selected("failover") || s.selected("backlog") && s.isLarge
+}
+
+// endProtection restarts both coordinators together, so that neither fails the other over.
+func (s *historyCase) endProtection(ctx context.Context) error {
+	coordinators := []*proc.Node{s.east.Coordinators[0], s.west.Coordinators[0]}
+	if err := s.kill(coordinators...); err != nil {
+		return err
+	}
+	var starts errgroup.Group
+	for _, n := range coordinators {
+		n.Replace(surviveFlag, "--survive=")
+		starts.Go(func() error { return n.Start(ctx) })
+	}
+	if err := starts.Wait(); err != nil {
+		return err
+	}
+	err := bench.Await(ctx, time.Second, func() error {
+		return s.deployment.AskArbiter(ctx, func(ctx context.Context, a *arbiter.Arbiter) error {
+			owners, err := a.Owners(ctx)
+			if err == nil && survival.AnyStrict(owners) {
+				return errors.New("some slots are still protected")
+			}
+			return err
+		})
+	})
+	if err != nil {
+		return err
+	}
+	return s.awaitHealthy(ctx, "east", "west")
 }

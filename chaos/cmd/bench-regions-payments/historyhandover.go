@@ -17,21 +17,30 @@ func (s *historyCase) handovers(ctx context.Context) (err error) {
 	if fill.InEast(slot) {
 		from, to = to, from
 	}
-	if s.merchantPause, err = s.handover(ctx, from, to, fmt.Sprint("--slots=", slot)); err != nil {
+	if s.merchantWait, err = s.handover(ctx, "the largest merchant", from, to, fmt.Sprint("--slots=", slot)); err != nil {
 		return err
 	}
-	fmt.Printf("slowest payment in a handover of the largest merchant: %.2f s\n", s.merchantPause.Seconds())
-	if s.regionPause, err = s.handover(ctx, from, to, ""); err != nil {
+	if err := s.failback(ctx, to, from); err != nil {
 		return err
 	}
-	fmt.Printf("slowest payment in a handover of all slots of its region: %.2f s\n", s.regionPause.Seconds())
-	return nil
+	if s.regionWait, err = s.handover(ctx, "all slots of its region", from, to, ""); err != nil || !s.failsOverByHand() {
+		return err
+	}
+	return s.failback(ctx, to, from)
 }
 
-// handover returns the slowest payment of a handover and the second after it. It then moves the slots back.
-func (s *historyCase) handover(ctx context.Context, from, to, flags string) (time.Duration, error) {
-	window, err := s.underLoad(ctx, s.WarmUp, func() error {
-		return errors.Join(s.lockstep(ctx, "region handover --from %s --to %s %s", from, to, flags), bench.Sleep(ctx, time.Second))
+// handover returns the slowest payment of a handover and the second after it.
+func (s *historyCase) handover(ctx context.Context, what, from, to, flags string) (time.Duration, error) {
+	target := s.east
+	if to == s.west.Name {
+		target = s.west
+	}
+	var adopted map[int]time.Time
+	window, err := s.underLoad(ctx, s.WarmUp, func() (err error) {
+		adopted, err = watchAdoptions(ctx, target.DB, func() error {
+			return errors.Join(s.lockstep(ctx, "region handover --from %s --to %s %s", from, to, flags), bench.Sleep(ctx, time.Second))
+		})
+		return err
 	})
 	if err != nil {
 		return 0, err
@@ -39,7 +48,9 @@ func (s *historyCase) handover(ctx context.Context, from, to, flags string) (tim
 	if len(window.Latencies) == 0 {
 		return 0, errors.New("no payment ran during the handover")
 	}
-	return slices.Max(window.Latencies), s.failback(ctx, to, from)
+	slowest := slices.Max(window.Latencies)
+	fmt.Printf("handover of %s:\n  payments with their retries: %v, slowest %.2f s\n", what, window, slowest.Seconds())
+	return slowest, s.printPauses(ctx, adopted)
 }
 
 func (s *historyCase) failback(ctx context.Context, from, to string) error {

@@ -41,9 +41,7 @@ func (s *historyCase) throughput(ctx context.Context) error {
 		return err
 	}
 	s.peak = window.PerSecond()
-	if !s.isLarge {
-		s.offered = s.peak / 2
-	}
+	s.offered = s.peak / 2
 	s.printCost("payments", window)
 	fmt.Printf("offering %.1f/s from here on\n", s.offered)
 	return nil

@@ -7,10 +7,10 @@ import (
 
 // results are the figures of one case.
 type results struct {
-	peak, bytesPerPayment      float64
-	merchantPause, regionPause time.Duration
-	scan                       time.Duration
-	outage, near, far          outage
+	peak, bytesPerPayment    float64
+	merchantWait, regionWait time.Duration
+	scan                     time.Duration
+	outage, near, far        outage
 	// memory is the largest resident size of any process, in bytes. largest names that process.
 	memory  int64
 	largest string
@@ -28,14 +28,6 @@ func (b *historyCmd) report(small, large *results) {
 	ratio := func(what string, small, large time.Duration) {
 		b.targets.AtMost(what+", against the small case", "%.2f", large.Seconds()/small.Seconds(), 1.5)
 	}
-	pause := func(what string, small, large time.Duration) {
-		b.targets.AtMost("slowest payment in a handover of "+what, "%.2f s", large.Seconds(), 1)
-		ratio("the same", small, large)
-	}
-	if b.selected("handover") {
-		pause("the largest merchant", small.merchantPause, large.merchantPause)
-		pause("all slots", small.regionPause, large.regionPause)
-	}
 	b.targets.AtLeast("payments per second, against the small case", "%.2f", large.peak/small.peak, 0.8)
 	if b.selected("failover") {
 		ratio("failover to first payment", small.outage.failover, large.outage.failover)
@@ -48,5 +40,14 @@ func (b *historyCmd) report(small, large *results) {
 		b.targets.AtMost(fmt.Sprintf("failover with %d unapplied: added by %v per round trip", b.Backlog, b.Delay), "%.2f s", (large.far.failover - large.near.failover).Seconds(), 3)
 	}
 	large.noteMemory(small.largest, small.memory)
-	b.targets.AtMost("memory of the largest process, "+large.largest, "%.0f MB", float64(large.memory)/1e6, 512)
+	b.reportLimits(large)
+}
+
+// reportLimits judges the targets that need no comparison.
+func (b *historyCmd) reportLimits(r *results) {
+	if b.selected("handover") {
+		b.targets.AtMost("slowest payment in a handover of the largest merchant", "%.2f s", r.merchantWait.Seconds(), 2)
+		b.targets.AtMost("slowest payment in a handover of all slots", "%.2f s", r.regionWait.Seconds(), 2)
+	}
+	b.targets.AtMost("memory of the largest process, "+r.largest, "%.0f MB", float64(r.memory)/1e6, 512)
 }

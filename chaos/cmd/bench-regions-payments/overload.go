@@ -18,6 +18,8 @@ import (
 const (
 	overloadFactor = 5
 	lagLimit       = 5 * time.Second
+	// crowdSeconds is how long the service needs, at its peak, to serve each of the retrying clients once.
+	crowdSeconds = 8
 )
 
 func (b *benchmark) overload(ctx context.Context, s *shop) error {
@@ -46,7 +48,23 @@ func (b *benchmark) overload(ctx context.Context, s *shop) error {
 		return err
 	}
 	fmt.Printf("resolved %d requests without a final answer by repeating them\n", resolved)
-	return s.client.Replicated(ctx)
+	if err := s.client.Replicated(ctx); err != nil {
+		return err
+	}
+	return b.fairness(ctx, s)
+}
+
+// fairness overloads the service with clients that retry. If they took turns, each payment would take one round of them all.
+func (b *benchmark) fairness(ctx context.Context, s *shop) error {
+	clients := int(crowdSeconds * b.peak)
+	w, err := s.client.Workload(checkout.Merchants).Run(ctx, clients, b.Duration)
+	if err != nil {
+		return err
+	}
+	round, slowest := float64(clients)/w.PerSecond(), slices.Max(w.Latencies).Seconds()
+	fmt.Printf("%d clients that retry: %v, slowest %.1f s; a round of all takes %.1f s\n", clients, w, slowest, round)
+	b.targets.AtMost("slowest payment with its retries, in rounds", "%.1f", slowest/round, 2)
+	return nil
 }
 
 func (b *benchmark) reportOverload(o *checkout.Offered, lag checkout.Lag) {
