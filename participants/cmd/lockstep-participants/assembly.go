@@ -90,8 +90,8 @@ func (a *assembly) cleanBarrier(ctx context.Context, b *barrier.Barrier) {
 // openBalances takes the values of --db.
 func (a *assembly) openBalances(ctx context.Context, offered balance.Options, name, schema string, databases []string) (*balance.Service, error) {
 	if os.Getenv("GOGC") == "" && os.Getenv("GOMEMLIMIT") == "" {
-		debug.SetGCPercent(400) // The live heap is small, so the default would collect several times for each batch.
-		debug.SetMemoryLimit(512 << 20)
+		debug.SetGCPercent(400)         // The live heap is small, so the default would collect several times for each batch.
+		debug.SetMemoryLimit(400 << 20) // With its code, the process then stays below 512 MB.
 	}
 	if len(databases) > 1 {
 		return a.openShards(ctx, offered, name, schema, databases)

@@ -46,7 +46,7 @@ func handle[T any](ctx context.Context, s *Service, id string, f func(context.Co
 	defer cancel()
 	for pause := 10 * time.Millisecond; ; pause = min(pause+pause/2, 250*time.Millisecond) {
 		result, err := f(ctx, &pass{service: s, waitUntil: waitUntil})
-		if !errors.Is(err, core.ErrBusy) || time.Until(waitUntil) < pause {
+		if !errors.Is(err, core.ErrBusy) || time.Until(waitUntil) < pause || !stepAside(ctx) {
 			return result, asProblem(err, id)
 		}
 		time.Sleep(pause)
