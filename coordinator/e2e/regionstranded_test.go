@@ -6,15 +6,17 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/api/client"
+	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
 // unadopted is what west's coordinator says of slots whose accounts did not come.
-func (d *deployment) unadopted() (slots int) {
+func (d *deployment) unadopted() (slots []int) {
 	d.t.Helper()
 	var st struct {
 		Unadopted []int `json:"unadopted"`
@@ -26,7 +28,7 @@ func (d *deployment) unadopted() (slots int) {
 	if err != nil {
 		d.t.Fatal(err)
 	}
-	return len(st.Unadopted)
+	return st.Unadopted
 }
 
 // TestARegionIsLostBetweenReleaseAndAdoption: slots are handed over while the target's wallets are down, and then the source is
@@ -42,7 +44,7 @@ func TestARegionIsLostBetweenReleaseAndAdoption(t *testing.T) {
 	if code := tool.ended(120 * time.Second); code != 1 || !strings.Contains(tool.text(), "are unusable in west") {
 		t.Fatalf("the handover ended with %d:\n%s", code, tool.text())
 	}
-	eventually(t, 30*time.Second, "west says that accounts did not come", func() bool { return d.unadopted() > 0 })
+	eventually(t, 30*time.Second, "west says that accounts did not come", func() bool { return len(d.unadopted()) > 0 })
 	d.awaitGauge("west", "lockstep_slots_unadopted", 1, 1024)
 	d.killRegion("east")
 	d.again(d.purse, "west")
@@ -52,7 +54,11 @@ func TestARegionIsLostBetweenReleaseAndAdoption(t *testing.T) {
 		defer cancel()
 		return d.coord["west"].client().Execute(ctx, d.payment(name, from, from, d.accounts.west[0], 10), client.Settled)
 	}
-	last := d.accounts.moving[len(d.accounts.moving)-1] // of the last slots that moved
+	stranded := d.unadopted()
+	if len(stranded) != 1 {
+		t.Fatalf("the handover has continued past an unadopted batch: slots %v", stranded)
+	}
+	last := d.accounts.moving[slices.IndexFunc(d.accounts.moving, func(id string) bool { return slot.Of(id) == stranded[0] })]
 	if s, err := pay("stuck", last, 3*time.Second); err == nil && s.Committed() {
 		t.Fatal("an account spends whose counters are in the region that released it")
 	}
@@ -66,7 +72,7 @@ func TestARegionIsLostBetweenReleaseAndAdoption(t *testing.T) {
 			return err == nil && s.Committed()
 		})
 	}
-	if n := d.unadopted(); n != 0 {
+	if n := len(d.unadopted()); n != 0 {
 		t.Errorf("the accounts of %d slots are still missed", n)
 	}
 	d.revive("east")

@@ -202,6 +202,7 @@ func (r *Runner) arrive(ctx context.Context, moves []Move) {
 	if len(moves) == 0 || r.Ask(ctx, func(c *Core, _ int64) { c.Expect(slots) }) != nil {
 		return
 	}
+	r.broadcast() // The adoption can begin.
 	start := time.Now()
 	var came []Arrival
 	var generation func(n int) int64
@@ -297,7 +298,8 @@ func (r *Runner) takeArrived(ctx context.Context, moves []Move, came []Arrival, 
 			list = append(list, &imported{cl: cl, owner: m.Owner, came: &came[at[cl.Slot]]})
 		}
 	}
-	held, records := r.loadAll(ctx, read, generation)
+	// A previous holder in this region may have reported these slots to a failover until the claim, so the owners are awaited again.
+	held, records := r.loadAll(ctx, read, r.generations(ctx, len(read) > 0))
 	r.importAll(ctx, list)
 	r.holding.Lock()
 	defer r.holding.Unlock()
@@ -331,7 +333,7 @@ func (r *Runner) adoptions(ctx context.Context) {
 		r.holding.Lock()
 		for n := range slot.Count {
 			o, known := r.owner(n)
-			if !known || !r.ours(n) || o.Status != slot.Active || !r.holds(n) || done[n] == (at{o.Epoch, atLoss(o, losses)}) {
+			if !known || !r.ours(n) || o.Status != slot.Active || !r.mayAdopt(n, o) || done[n] == (at{o.Epoch, atLoss(o, losses)}) {
 				continue
 			}
 			if o.Epoch == slot.Initial(r.regions.Index()) {
@@ -377,6 +379,12 @@ func (r *Runner) adoptions(ctx context.Context) {
 			return
 		}
 	}
+}
+
+// mayAdopt lets a handover's accounts be adopted while its records are imported, because payments wait for both. The arbiter has
+// already given the slot to this region. After a failover the import comes first, because it may demote the participants.
+func (r *Runner) mayAdopt(n int, o slot.Owner) bool {
+	return r.holds(n) || r.working.busy(n) && r.cameFrom(o) && !o.Forced()
 }
 
 // Unadopted gives the slots held here whose accounts could not all be adopted when that was last tried: a participant, or the region

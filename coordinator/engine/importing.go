@@ -112,7 +112,9 @@ func (r *Runner) importSlot(ctx context.Context, in *imported) error {
 		w.b.Puts = append(w.b.Puts, Put{Slot: cl.Slot, Gid: gid, Value: value})
 	}
 	var gone []txn.Gid
-	if err := r.store.Load(ctx, cl.Slot, func(gid txn.Gid, _ []byte) error {
+	loading, cancel := context.WithTimeout(ctx, arrivalsTimeout)
+	defer cancel()
+	if err := r.store.Load(loading, cl.Slot, func(gid txn.Gid, _ []byte) error {
 		if !keep[gid] {
 			gone = append(gone, gid)
 		}

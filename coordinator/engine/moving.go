@@ -173,7 +173,7 @@ func (r *Runner) seal(ctx context.Context, m Move) error {
 		switch {
 		case !held:
 			return ErrNotHolder
-		case time.Now().After(until):
+		case time.Now().After(until), time.Now().UnixMilli() > m.Owner.DeadlineMillis:
 			r.resume(ctx, n)
 			return errors.New("the slot did not drain")
 		case !still:
@@ -249,7 +249,10 @@ func (r *Runner) finishClosed(ctx context.Context, moves []Move) {
 	if len(moves) == 0 {
 		return
 	}
-	r.retry(ctx, moves, "journal sealed slots", func() error {
+	// The move cannot be undone while this runs, so a store that hangs must not hold it past the deadline.
+	ctx, cancel := context.WithDeadline(ctx, time.UnixMilli(moves[0].Owner.DeadlineMillis))
+	defer cancel()
+	isSealed := r.retry(ctx, moves, "journal sealed slots", func() error {
 		var mu sync.Mutex
 		var rows []Row
 		var events []record.Event
@@ -277,18 +280,53 @@ func (r *Runner) finishClosed(ctx context.Context, moves []Move) {
 				return err
 			}
 		}
+		if err := r.writeSeals(ctx, moves, heads); err != nil {
+			return err
+		}
 		g, gctx = errgroup.WithContext(ctx)
 		for _, m := range moves {
-			g.Go(func() error {
-				head := heads[m.Slot]
-				if err := r.regions.Seal(gctx, m, slot.SealOf(m.Owner.Epoch, head.Seq, head.Chain[:])); err != nil {
-					return err
-				}
-				return r.store.ForgetEvents(gctx, m.Slot, head.Seq)
-			})
+			g.Go(func() error { return r.store.ForgetEvents(gctx, m.Slot, heads[m.Slot].Seq) })
 		}
 		return g.Wait()
 	})
+	if isSealed {
+		r.awaitNextOwners(ctx, moves)
+	}
+}
+
+// batchSealer is a Regions that can seal several slots in one write. Every coordinator reconsiders all slots after each write.
+type batchSealer interface {
+	SealAll(ctx context.Context, moves []Move, seals []*slot.Seal) error
+}
+
+func (r *Runner) writeSeals(ctx context.Context, moves []Move, heads map[int]record.Head) error {
+	seals := make([]*slot.Seal, len(moves))
+	for i, m := range moves {
+		head := heads[m.Slot]
+		seals[i] = slot.SealOf(m.Owner.Epoch, head.Seq, head.Chain[:])
+	}
+	if sealer, ok := r.regions.(batchSealer); ok {
+		return sealer.SealAll(ctx, moves, seals)
+	}
+	var writes errgroup.Group
+	for i, m := range moves {
+		writes.Go(func() error { return r.regions.Seal(ctx, m, seals[i]) })
+	}
+	return writes.Wait()
+}
+
+// awaitNextOwners waits until this process has seen its own seals. It would otherwise seal each slot again.
+func (r *Runner) awaitNextOwners(ctx context.Context, moves []Move) {
+	for ctx.Err() == nil {
+		changed, owners := r.movedChan(), r.regions.Owners()
+		if !slices.ContainsFunc(moves, func(m Move) bool { return owners[m.Slot].Equal(m.Owner) }) {
+			return
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+		}
+	}
 }
 
 // journalLeft brings the carries and the seal of a move into the journal that was undone before whoever closed the slot could: the

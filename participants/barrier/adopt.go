@@ -50,6 +50,15 @@ func (b *Barrier) AdoptAll(ctx context.Context, releases []history.Release, give
 	})
 }
 
+// ReleasedData checks a release as AdoptAll does, and returns the participant's part of it.
+func ReleasedData(r history.Release) (json.RawMessage, error) {
+	s, err := adoptable(r)
+	if s == nil {
+		return nil, err
+	}
+	return s.Data, nil
+}
+
 // adoptable decodes and checks a release. It returns nil if nothing was released.
 func adoptable(r history.Release) (*snapshot, error) {
 	if r.Snapshot == nil {

@@ -12,6 +12,7 @@ import (
 	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
 	"github.com/lockstep-tx/lockstep/participants/internal/sqlformat"
 	"github.com/lockstep-tx/lockstep/region/format"
+	"github.com/lockstep-tx/lockstep/region/history"
 )
 
 // Block stops the debits of an account whose state is known to be incomplete, so that the rest of its slot can be used.
@@ -64,7 +65,7 @@ func (b *Barrier) Isolate(ctx context.Context, tx *sql.Tx, account string, work 
 		}
 		err := b.dialect.savepoint(ctx, tx, "ROLLBACK TO SAVEPOINT adoption")
 		if err == nil {
-			err = b.Block(ctx, tx, Block{Slot: SlotOf(account), Account: account, Cause: "its adoption was refused: " + cause.Error()})
+			err = b.Block(ctx, tx, Block{Slot: SlotOf(account), Account: account, Cause: history.AdoptionRefused + cause.Error()})
 		}
 		if err != nil {
 			return errors.Join(cause, err)
@@ -156,6 +157,16 @@ func (b *Barrier) AreBlocked(ctx context.Context, tx *sql.Tx, accounts []string)
 		blocked[account] = slices.ContainsFunc(bySlot[slots[i]], func(block Block) bool { return block.Account == account || block.Account == "" })
 	}
 	return blocked, err
+}
+
+// Unadopted returns the blocks that adoptions have left in some slots, one for each account.
+func (b *Barrier) Unadopted(ctx context.Context, tx *sql.Tx, slots []int) ([]Block, error) {
+	bySlot, err := b.blocksOfSlots(ctx, tx, slots)
+	var blocks []Block
+	for _, slot := range slots {
+		blocks = append(blocks, bySlot[slot]...)
+	}
+	return slices.DeleteFunc(blocks, func(block Block) bool { return !strings.HasPrefix(block.Cause, history.AdoptionRefused) }), err
 }
 
 func (b *Barrier) blocksOfSlots(ctx context.Context, tx *sql.Tx, slots []int) (map[int][]Block, error) {

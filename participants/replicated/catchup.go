@@ -152,8 +152,10 @@ func (s *store) readPage(ctx context.Context, in history.Read) (page history.Pag
 	// The releases are read before the mark, so that the mark covers all of their rows.
 	var releases map[int]receipt
 	if err := s.inSnapshot(ctx, func(tx *sql.Tx) (err error) {
-		releases, err = s.readReceipts(ctx, tx, ownRelease, in.Slots)
-		return err
+		if releases, err = s.readReceipts(ctx, tx, ownRelease, in.Slots); err != nil || !in.Releasable {
+			return err
+		}
+		return s.requireAdopted(ctx, tx, in.Slots)
 	}); err != nil {
 		return page, err
 	}

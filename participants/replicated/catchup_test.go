@@ -174,7 +174,7 @@ func TestAHandoverSurvivesAFailureAtEachStep(t *testing.T) {
 func TestAReplicaThatLacksAPostingDoesNotTakeOver(t *testing.T) {
 	withHistory(t, func(t *testing.T, east, west *site) {
 		east.do("paid", 900, "try", "confirm")
-		east.exec("DELETE FROM " + east.p.Barrier().Table())
+		east.exec("DELETE FROM lockstep_entry")
 		if err := catchUp(east, west).Prepare(t.Context(), []int{annSlot}); !errors.Is(err, history.ErrRefused) || !strings.Contains(err.Error(), ann) {
 			t.Fatalf("the preparation gives %v", err)
 		}

@@ -49,3 +49,6 @@ func (a *Accounts[S]) HasNeededHistory(id string) bool {
 	defer a.store.sets.mu.Unlock()
 	return a.store.sets.accounts[id] != nil
 }
+
+// SetAccountPage sets how many postings a page of one account has.
+func (a *Accounts[S]) SetAccountPage(postings int) { a.store.accountPage = postings }

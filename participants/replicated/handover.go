@@ -139,16 +139,23 @@ func (s *store) Give(ctx context.Context, tx *sql.Tx, slot int, data json.RawMes
 	return s.give(ctx, tx, &adoptable{slots: []int{slot}}, slot, data, fresh)
 }
 
-func (s *store) give(ctx context.Context, tx *sql.Tx, receipts *adoptable, slot int, data json.RawMessage, fresh []barrier.Row) error {
+func decodeSnapshot(slot int, data json.RawMessage) (in snapshot, _ error) {
 	if err := format.Replicated.CheckJSON(fmt.Sprintf("snapshot of slot %d", slot), data); err != nil {
-		return fmt.Errorf("%w: %w", barrier.ErrInvalid, err)
+		return in, fmt.Errorf("%w: %w", barrier.ErrInvalid, err)
 	}
-	var in snapshot
 	if err := json.Unmarshal(data, &in); err != nil {
-		return fmt.Errorf("%w: snapshot of slot %d: %w", barrier.ErrInvalid, slot, err)
+		return in, fmt.Errorf("%w: snapshot of slot %d: %w", barrier.ErrInvalid, slot, err)
 	}
 	if in.Accounts == nil {
-		return fmt.Errorf("%w: the snapshot of slot %d comes from a different kind of participant", barrier.ErrInvalid, slot)
+		return in, fmt.Errorf("%w: the snapshot of slot %d comes from a different kind of participant", barrier.ErrInvalid, slot)
+	}
+	return in, nil
+}
+
+func (s *store) give(ctx context.Context, tx *sql.Tx, receipts *adoptable, slot int, data json.RawMessage, fresh []barrier.Row) error {
+	in, err := decodeSnapshot(slot, data)
+	if err != nil {
+		return err
 	}
 	unseen := map[barrier.BranchKey]bool{}
 	for _, r := range fresh {
@@ -157,7 +164,6 @@ func (s *store) give(ctx context.Context, tx *sql.Tx, receipts *adoptable, slot 
 		}
 	}
 	var idle map[string]storedRecord
-	var err error
 	if in.Released != 0 {
 		err = s.requireReceipt(ctx, tx, receipts, slot, in.Released)
 	} else {
@@ -172,10 +178,14 @@ func (s *store) give(ctx context.Context, tx *sql.Tx, receipts *adoptable, slot 
 		} else if done {
 			continue
 		}
-		if err := s.receiveRecord(ctx, tx, m.ID, &m.Record); err != nil {
-			return err
+		switch err = s.receiveRecord(ctx, tx, m.ID, &m.Record); {
+		case err == nil:
+			err = s.update(ctx, tx, m.ID, func(a *account) error { return a.adopt(ctx, m, unseen, &in) })
+		case in.Released != 0 && (unusable(err) || errors.Is(err, errUnknownField)):
+			// A full snapshot must fail instead. Its confirm rows are already written, so the skipped postings would pass for repeats.
+			err = s.blockWithHolds(ctx, tx, m, err)
 		}
-		if err := s.update(ctx, tx, m.ID, func(a *account) error { return a.adopt(ctx, m, unseen, &in) }); err != nil {
+		if err != nil {
 			return err
 		}
 	}

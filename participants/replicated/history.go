@@ -105,6 +105,14 @@ func (s *store) ServeHistory(ctx context.Context, action string, body io.Reader)
 		return serve(ctx, body, s.adoptAll)
 	case history.DoImport:
 		return serve(ctx, body, s.importRecords)
+	case history.DoReadAccount:
+		return serve(ctx, body, s.readAccountPage)
+	case history.DoWriteAccount:
+		return serve(ctx, body, s.writeAccountPage)
+	case history.DoRestoreHolds:
+		return serve(ctx, body, s.restoreReleasedHolds)
+	case history.DoUnblock:
+		return serve(ctx, body, s.unblockIfEqual)
 	case history.DoReadOutcomes:
 		return serve(ctx, body, s.readOutcomes)
 	case history.DoWriteOutcomes:

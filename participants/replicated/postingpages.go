@@ -65,7 +65,7 @@ func (s *store) addRecentPostings(ctx context.Context, tx *sql.Tx, read history.
 		end, err := s.eachPosting(ctx, tx, start, allPostings, postingsPerCatchUp, func(k barrier.BranchKey, account string) {
 			if slot := barrier.SlotOf(account); wanted[slot] && !listed[k] {
 				listed[k] = true
-				bySlot[slot] = append(bySlot[slot], barrier.Row{TransType: "tcc", Gid: k.Gid, BranchID: k.Branch, Op: barrier.OpConfirm, BarrierID: "01", Reason: barrier.OpConfirm})
+				bySlot[slot] = append(bySlot[slot], confirmRow(k))
 			}
 		})
 		if err != nil {
@@ -78,6 +78,10 @@ func (s *store) addRecentPostings(ctx context.Context, tx *sql.Tx, read history.
 	}
 	page.Through.Anchor = timeMark + strconv.FormatInt(next, 10) + " " + page.Through.Anchor
 	return nil
+}
+
+func confirmRow(k barrier.BranchKey) barrier.Row {
+	return barrier.Row{TransType: "tcc", Gid: k.Gid, BranchID: k.Branch, Op: barrier.OpConfirm, BarrierID: "01", Reason: barrier.OpConfirm}
 }
 
 // windowStart returns the time of the oldest of the newest postings, or 0 if there are fewer.

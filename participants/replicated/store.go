@@ -77,6 +77,8 @@ type store struct {
 	// columns is Table.Columns for an encoded state, or nil.
 	columns  func(ctx context.Context, tx *sql.Tx, id, state string) (stored, expected map[string]any, err error)
 	payloads atomic.Uint64
+	// accountPage replaces the size of an account's pages in tests.
+	accountPage int
 }
 
 var _ interface {

@@ -44,6 +44,8 @@ type Plan struct {
 	DeadlineMillis int64 `json:"deadline_ms"`
 	PauseMillis    int64 `json:"pause_ms"`
 	HoldMillis     int64 `json:"hold_ms,omitempty"`
+	// MaxLagMillis is the replication lag above which no batch is drained; 0 means any. Older releases ignore it, so it is not hashed.
+	MaxLagMillis int64 `json:"max_lag_ms,omitempty"`
 	// Loss is a forced failover's alone.
 	Loss *Loss `json:"loss,omitempty"`
 	// Who and Why stand in the audit.
@@ -86,6 +88,7 @@ func (p *Plan) Check() error {
 func (p *Plan) Hash() string {
 	same := *p
 	same.ID, same.Who, same.Why = "", "", ""
+	same.MaxLagMillis = 0
 	if p.Loss != nil {
 		loss := *p.Loss
 		loss.Evidence = ""
@@ -149,6 +152,11 @@ type Batch struct {
 
 // AttemptsMax bounds how often a batch is tried.
 const AttemptsMax = 3
+
+// Patience is how long a planned move waits for a region before it is aborted. It outlasts the restart of a process.
+func (p *Plan) Patience() time.Duration {
+	return max(time.Minute, AttemptsMax*time.Duration(p.DeadlineMillis)*time.Millisecond)
+}
 
 // Direction is from where to where the present batch goes.
 func (r *Run) Direction() (from, to string) {
@@ -242,6 +250,16 @@ func Next(r Run, o Observed) Step {
 	if r.Plan.Kind == Forced {
 		return nextForced(r, o)
 	}
+	step := nextPlanned(r, o)
+	// The source undoes a batch at its deadline. This limit covers a source that cannot, and a target that does not serve.
+	isOverdue := r.StartedMillis != 0 && o.AtMillis-max(r.StartedMillis, r.GivenMillis) > r.Plan.Patience().Milliseconds()
+	if step.Act == Wait && isOverdue {
+		return abort(r, o, fmt.Sprintf("slots %v have not passed the step %q within %v", r.Current(), step.Why, r.Plan.Patience()))
+	}
+	return step
+}
+
+func nextPlanned(r Run, o Observed) Step {
 	from, to := r.Direction()
 	var active, moving, sealed, there, astray []int
 	for _, n := range r.Current() {

@@ -10,9 +10,11 @@ import (
 	"time"
 )
 
-// The windows of postings, in barrier rows: a few seconds of traffic, about a minute, and everything. The first fits into one page.
+// The windows of postings, in barrier rows: from a few seconds of traffic to about a minute. The first fits into one page.
+// Only Restore reads everything.
 const (
 	narrowWindow = 1536
+	middleWindow = 8 << 10
 	wideWindow   = 64 << 10
 	wholeWindow  = math.MaxInt64
 )
@@ -21,6 +23,9 @@ const (
 	// attempts bounds how often a comparison is repeated that a posting in transit may have spoiled.
 	attempts   = 4
 	retryPause = 50 * time.Millisecond
+
+	// completeWithin ends one attempt after the release. A slot without a receipt then stays unadopted.
+	completeWithin = 5 * time.Minute
 
 	termsPerRequest   = 20_000
 	recordsPerRequest = 100
@@ -47,30 +52,59 @@ func (c CatchUp) Adopted(ctx context.Context, slots []int) (bool, error) {
 }
 
 // Prepare runs while the source still serves. It returns ErrRefused if an account could not be used after the handover.
-func (c CatchUp) Prepare(ctx context.Context, slots []int) error { return c.run(ctx, slots, false) }
-
-// Complete runs after the source has released the slots, and lets the target adopt them. It blocks the accounts that differ.
-func (c CatchUp) Complete(ctx context.Context, slots []int) error { return c.run(ctx, slots, true) }
-
-func (c CatchUp) run(ctx context.Context, slots []int, released bool) (err error) {
-	for attempt := range 2 * attempts {
-		read := Read{Slots: slots, Window: narrowWindow, Rewind: attempt <= attempts}
-		if attempt == attempts {
-			read.Window = wideWindow
-		}
-		if slots, err = c.copy(ctx, read, Write{Rehearse: !released && attempt < attempts}); err != nil || len(slots) == 0 {
+func (c CatchUp) Prepare(ctx context.Context, slots []int) (err error) {
+	// A pass that continues from the cursor is short, so a posting in transit is least likely to spoil its comparison.
+	rehearsal, rest := Read{Window: narrowWindow, Rewind: true}, Read{Window: wideWindow}
+	passes := []Read{rehearsal, rehearsal, {Window: middleWindow, Rewind: true}, rest, rest, {Window: wideWindow, Rewind: true}, rest, rest, rest}
+	for _, read := range passes {
+		read.Slots = slots
+		read.Releasable = true
+		if slots, err = c.copy(ctx, read, Write{Rehearse: read.Window == narrowWindow}); err != nil || len(slots) == 0 {
 			return err
 		}
 	}
 	for _, slot := range slots {
-		if err := c.compare(ctx, slot, released); err != nil {
+		if err := c.compare(ctx, slot, false); err != nil {
 			return fmt.Errorf("slot %d: %w", slot, err)
 		}
 	}
-	if released {
-		_, err = c.copy(ctx, Read{Slots: slots, Window: narrowWindow}, Write{Compared: true})
+	return nil
+}
+
+// Complete runs after the source has released the slots, and lets the target adopt them. It blocks the accounts that differ.
+func (c CatchUp) Complete(ctx context.Context, slots []int) error {
+	return c.CompleteEach(ctx, slots, func([]int) error { return nil })
+}
+
+// CompleteEach is Complete, and calls adopt as soon as some slots are ready, so that a slot that differs delays no equal one.
+// Payments are paused, so it reads no posting before the wide window. Repair copies those later.
+func (c CatchUp) CompleteEach(ctx context.Context, slots []int, adopt func(ready []int) error) error {
+	ctx, cancel := context.WithTimeout(ctx, completeWithin)
+	defer cancel()
+	for _, window := range []int64{narrowWindow, middleWindow, wideWindow} {
+		differing, err := c.copy(ctx, Read{Slots: slots, Window: window, Rewind: true}, Write{})
+		if err != nil {
+			return err
+		}
+		if ready := slices.DeleteFunc(slices.Clone(slots), func(n int) bool { return slices.Contains(differing, n) }); len(ready) > 0 {
+			err = adopt(ready)
+		}
+		if slots = differing; err != nil || len(slots) == 0 {
+			return err
+		}
 	}
-	return err
+	for _, slot := range slots {
+		if err := c.compare(ctx, slot, true); err != nil {
+			return fmt.Errorf("slot %d: %w", slot, err)
+		}
+		if _, err := c.copy(ctx, Read{Slots: []int{slot}, Window: narrowWindow}, Write{Compared: true}); err != nil {
+			return err
+		}
+		if err := adopt([]int{slot}); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // copy relays pages until the last one, and returns the slots whose digests differ. It skips slots that the target has adopted.
@@ -156,10 +190,9 @@ type reconciliation struct {
 	CatchUp
 	slot     int
 	released bool
-	// replayed means that every posting that the source still has was copied.
-	replayed bool
 }
 
+// reconcile gives the target the state of each account that has the same postings. After the release it blocks the others.
 func (r *reconciliation) reconcile(ctx context.Context, ids []string) error {
 	for attempt := 1; ; attempt++ {
 		records, err := Ask[json.RawMessage](ctx, r.Source, DoExport, Selection{Accounts: ids})
@@ -167,28 +200,38 @@ func (r *reconciliation) reconcile(ctx context.Context, ids []string) error {
 			return fmt.Errorf("in %s: %w", r.SourceRegion, err)
 		}
 		// The copy follows the export, so an account that is still behind lacks an older posting.
-		read := Read{Slots: []int{r.slot}, Window: wholeWindow, Rewind: attempt == attempts-1 && !r.replayed}
-		if _, err := r.copy(ctx, read, Write{}); err != nil {
+		if _, err := r.copy(ctx, Read{Slots: []int{r.slot}, Window: wideWindow}, Write{}); err != nil {
 			return err
 		}
-		r.replayed = r.replayed || read.Rewind
-
-		request := Import{Slot: r.slot, Records: records, Block: r.released && attempt == attempts}
-		differences, err := Ask[map[string]Difference](ctx, r.Target, DoImport, request)
-		if err != nil || request.Block {
+		differences, err := Ask[map[string]Difference](ctx, r.Target, DoImport, Import{Slot: r.slot, Records: records, Block: r.released})
+		if err != nil || r.released {
 			return err
 		}
-		maps.DeleteFunc(differences, func(_ string, d Difference) bool { return d.Ahead && !r.released })
+		maps.DeleteFunc(differences, func(_ string, d Difference) bool { return d.Ahead })
 		if ids = slices.Sorted(maps.Keys(differences)); len(ids) == 0 {
 			return nil
 		}
-		if attempt == attempts {
+		switch attempt {
+		case attempts:
 			return fmt.Errorf("%w: %s", ErrRefused, differences[ids[0]].Cause)
+		case attempts / 2:
+			for _, id := range ids {
+				if err := r.copyAccount(ctx, AccountPage{Account: id}); err != nil {
+					return fmt.Errorf("%s; copy its postings: %w", differences[id].Cause, err)
+				}
+			}
 		}
-		select {
-		case <-time.After(retryPause):
-		case <-ctx.Done():
-			return context.Cause(ctx)
+		if err := sleep(ctx, retryPause); err != nil {
+			return err
 		}
+	}
+}
+
+func sleep(ctx context.Context, d time.Duration) error {
+	select {
+	case <-time.After(d):
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
 	}
 }

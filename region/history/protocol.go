@@ -32,6 +32,11 @@ const (
 	DoReleased = "released" // Selection; the last Release of each slot, if it is live
 	DoAdopt    = "adopt"    // a list of Release, with the epochs of the adoption; nothing. All slots are adopted, or none.
 
+	DoReadAccount  = "read-account"  // AccountPage without content; the next AccountPage
+	DoWriteAccount = "write-account" // AccountPage; nothing
+	DoRestoreHolds = "restore-holds" // AccountRelease; nothing
+	DoUnblock      = "unblock"       // AccountProof; a Difference, which is empty after success
+
 	DoReadOutcomes  = "read-outcomes"  // Outcomes without branches; the next Outcomes
 	DoWriteOutcomes = "write-outcomes" // Outcomes; nothing
 	DoRestore       = "restore"        // Restoration; Difference by account
@@ -39,6 +44,9 @@ const (
 
 // ErrRefused means that the slots cannot move until an operator has acted.
 var ErrRefused = errors.New("the replica cannot take over")
+
+// AdoptionRefused starts the cause of a block that an adoption has stored.
+const AdoptionRefused = "its adoption was refused: "
 
 // Selection names what a request is about.
 type Selection struct {
@@ -66,6 +74,28 @@ type Read struct {
 	Rewind bool `json:"rewind,omitempty"`
 	// Accounts asks for their records in the last page.
 	Accounts []string `json:"accounts,omitempty"`
+	// Releasable makes the read fail if a blocked account would stop the slots' release.
+	Releasable bool `json:"releasable,omitempty"`
+}
+
+// AccountPage has some postings of one account, newest first. The first page also has its record.
+type AccountPage struct {
+	Account string `json:"account"`
+	// Next is the position of the following page. The last page has none, and neither has the request for the first.
+	Next    json.RawMessage `json:"next,omitempty"`
+	Content json.RawMessage `json:"content,omitempty"`
+}
+
+// AccountRelease names an account in a release, which has the epoch of its adoption.
+type AccountRelease struct {
+	Account string  `json:"account"`
+	Release Release `json:"release"`
+}
+
+// AccountProof has a first page of the target, and one that the source has read later.
+type AccountProof struct {
+	Earlier AccountPage `json:"earlier"`
+	Source  AccountPage `json:"source"`
 }
 
 // Page has the branches of the barrier rows after From, up to at least Through.
@@ -154,9 +184,9 @@ type Progress struct {
 // Endpoint posts to one database of a participant in one region.
 type Endpoint func(ctx context.Context, path string, body []byte) ([]byte, error)
 
-// MayTakeLong reports whether the request with a path may read all accounts or holds of a slot. The others do a bounded amount of work.
+// MayTakeLong reports whether the request with a path may read all accounts or holds of a slot, or all postings of an account. The others do a bounded amount of work.
 func MayTakeLong(path string) bool {
-	return slices.Contains([]string{DoEnable, DoCompact, DoBuckets, DoTerms, DoAdopt, DoRestore}, strings.TrimPrefix(path, Path+"?do="))
+	return slices.Contains([]string{DoEnable, DoCompact, DoBuckets, DoTerms, DoAdopt, DoRestore, DoReadAccount, DoWriteAccount, DoUnblock}, strings.TrimPrefix(path, Path+"?do="))
 }
 
 // Ask sends one request.

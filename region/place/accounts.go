@@ -93,6 +93,7 @@ func (p *Place) Adopt(ctx context.Context, moves []engine.Move) error {
 		all.Go(func() { p.adoptAll(ctx, &part, moves, &errs) }) // one that hangs holds up its own accounts alone
 	}
 	all.Wait()
+	p.adopted.Store(true)
 	return errors.Join(errs.list...)
 }
 

@@ -134,30 +134,34 @@ func (p *Place) raiseHomes(ctx context.Context, part *registry.Participant, move
 func (p *Place) adoptTogether(ctx context.Context, part *registry.Participant, from string, moves map[int]engine.Move) error {
 	c := p.catchUp(part, from)
 	last, err := history.Ask[[]history.Release](ctx, c.Source, history.DoReleased, history.Selection{Slots: slices.Sorted(maps.Keys(moves))})
-	var slots []int
-	var releases []history.Release
+	releases := map[int]history.Release{}
 	for _, r := range last {
 		if epoch := int64(moves[r.Slot].Owner.Epoch); r.Epoch == epoch-epoch%100 {
 			r.Epoch = epoch
-			slots = append(slots, r.Slot)
-			releases = append(releases, r)
+			releases[r.Slot] = r
 		}
 	}
-	if err != nil || len(slots) == 0 {
+	if err != nil || len(releases) == 0 {
 		return err
 	}
-	if from != p.cfg.Self {
-		if err := c.Complete(ctx, slots); err != nil {
+	adopt := func(slots []int) error {
+		var ready []history.Release
+		for _, n := range slots {
+			ready = append(ready, releases[n])
+		}
+		if _, err := history.Ask[struct{}](ctx, c.Target, history.DoAdopt, ready); err != nil {
 			return err
 		}
+		for _, n := range slots {
+			delete(moves, n)
+		}
+		return nil
 	}
-	if _, err := history.Ask[struct{}](ctx, c.Target, history.DoAdopt, releases); err != nil {
-		return err
+	slots := slices.Sorted(maps.Keys(releases))
+	if from == p.cfg.Self {
+		return adopt(slots)
 	}
-	for _, n := range slots {
-		delete(moves, n)
-	}
-	return nil
+	return c.CompleteEach(ctx, slots, adopt)
 }
 
 func (p *Place) adopt(ctx context.Context, part *registry.Participant, m engine.Move) error {

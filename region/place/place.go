@@ -102,6 +102,7 @@ type Place struct {
 	owners   atomic.Pointer[slot.Map]
 	heard    atomic.Int64 // unix milliseconds
 	restored atomic.Bool
+	adopted  atomic.Bool // since repairAdoptions last checked
 	usage    atomic.Pointer[engine.Usage]
 	next     atomic.Uint64
 	lost     atomic.Pointer[[slot.Count]*slot.Seal]
@@ -157,6 +158,7 @@ func (p *Place) Run(ctx context.Context) {
 	wg.Go(func() { p.introduce(ctx) })
 	wg.Go(func() { p.followLosses(ctx) })
 	wg.Go(func() { p.followUsage(ctx) })
+	wg.Go(func() { p.repairAdoptions(ctx) })
 	said := false
 	p.cfg.Arbiter.Follow(ctx, func(m *slot.Map) {
 		back := keepNewer(m, p.owners.Load())
@@ -285,6 +287,28 @@ func (p *Place) Seal(ctx context.Context, m engine.Move, seal *slot.Seal) error 
 		return err
 	}
 	return p.change(ctx, m, to)
+}
+
+// SealAll is Seal for up to arbiter.MaxChanges slots in one write. If one of them has changed, it seals the others one by one.
+func (p *Place) SealAll(ctx context.Context, moves []engine.Move, seals []*slot.Seal) error {
+	changes := make([]arbiter.Change, len(moves))
+	for i, m := range moves {
+		to, err := m.Owner.Close(seals[i])
+		if err != nil {
+			return err
+		}
+		changes[i] = arbiter.Change{Slot: m.Slot, From: m.Owner, To: to}
+	}
+	writing, cancel := context.WithTimeout(ctx, 5*time.Second)
+	defer cancel()
+	if err := p.cfg.Arbiter.Change(writing, changes...); !errors.Is(err, arbiter.ErrChanged) {
+		return err
+	}
+	var writes errgroup.Group
+	for i, m := range moves {
+		writes.Go(func() error { return p.change(ctx, m, changes[i].To) })
+	}
+	return writes.Wait()
 }
 
 // Undo is engine.Regions's.

@@ -11,7 +11,7 @@ import (
 
 const (
 	// indexBytesPerOrder covers an order and its buyer in all four databases.
-	indexBytesPerOrder = 5000
+	indexBytesPerOrder = 4000
 	// spareBuffersMB is for the tables' pages, and for the payments of the run.
 	spareBuffersMB = 1024
 )

@@ -68,6 +68,9 @@ func (s Moves) PlanMove(ctx context.Context, a Actor, req MoveRequest) (*MovePla
 	}
 	p := failover.Plan{ID: newOperationID(), Kind: req.Kind, From: req.From, To: req.To, Slots: slots, Batch: req.Batch,
 		DeadlineMillis: req.DeadlineMillis, PauseMillis: req.PauseMillis, HoldMillis: req.HoldMillis, Who: s.nameOf(a)}
+	if !slices.Contains(req.Waive, "lag") {
+		p.MaxLagMillis = req.MaxLagMillis
+	}
 	if err := p.Check(); err != nil {
 		return nil, &Error{Code: Invalid, Err: err}
 	}

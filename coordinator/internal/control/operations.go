@@ -57,7 +57,8 @@ func (w *testedWorld) Canary(ctx context.Context, region string, n int) error {
 func (s Moves) operation(a Actor, id string) *Operation {
 	op := &Operation{ID: id, service: s, conductor: s.conductor(a), world: &testedWorld{Client: s.Regions, arbiter: s.Arbiter}}
 	op.conductor.World = op.world
-	op.conductor.CatchUp = op.prepareReplicas
+	op.conductor.CatchUp = op.prepareBatch
+	op.conductor.BeforeRest = op.awaitAdoption
 	return op
 }
 

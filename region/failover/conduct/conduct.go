@@ -64,6 +64,8 @@ type Conductor struct {
 	World   World
 	// CatchUp runs before each batch is drained, while its slots still serve. Its error aborts the operation. It may be nil.
 	CatchUp func(ctx context.Context, r *failover.Run, slots []int) error
+	// BeforeRest runs when a batch has arrived and another follows. The rest between them begins when it returns. It may be nil.
+	BeforeRest func(ctx context.Context, r *failover.Run)
 	// Who does it, for the audit.
 	Who string
 	// Tell is called with each step's words; nil for nobody.
@@ -271,6 +273,10 @@ func (c *Conductor) Drive(ctx context.Context, id string) (failover.Run, error) 
 				c.owners = nil // Time has passed, so the step and its deadline are decided again.
 				continue
 			}
+		}
+		if s.Why == failover.BatchArrived && r.Plan.Kind != failover.Forced && len(s.Run.Current()) > 0 && c.BeforeRest != nil {
+			c.BeforeRest(ctx, &s.Run)
+			s.Run.RestUntilMillis = time.Now().UnixMilli() + r.Plan.PauseMillis
 		}
 		if s.Why != "" && s.Why != said && c.Tell != nil {
 			c.Tell("%s", s.Why)

@@ -1,0 +1,167 @@
+package replicated_test
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/coordinator/engine"
+	"github.com/lockstep-tx/lockstep/region/arbiter"
+	"github.com/lockstep-tx/lockstep/region/place"
+	"github.com/lockstep-tx/lockstep/region/registry"
+	"github.com/lockstep-tx/lockstep/region/slot"
+)
+
+// payLongAgo makes a posting that no window of a catch-up includes.
+func (s *site) payLongAgo(gid string, amount int64) {
+	s.do(gid, amount, "try", "confirm")
+	s.exec("DELETE FROM "+s.p.Barrier().Table()+" WHERE gid = ?", gid)
+}
+
+func handOverBlocked(t *testing.T, east, west *site) {
+	t.Helper()
+	release := east.releaseLive(200)
+	must(t, catchUp(east, west).Complete(t.Context(), []int{annSlot}))
+	west.adopt(202, "", release)
+	wantError(t, west.call("next", 1, "try"), 425, "account_blocked")
+}
+
+func TestAPreparationCopiesOldPostingsByAccount(t *testing.T) {
+	withHistory(t, func(t *testing.T, east, west *site) {
+		east.accounts.SetAccountPage(2)
+		for i := range 5 {
+			east.payLongAgo(fmt.Sprint("old", i), 100)
+		}
+		must(t, catchUp(east, west).Prepare(t.Context(), []int{annSlot}))
+		west.want(500, 0, 500)
+	})
+}
+
+func TestABlockedAccountIsRepairedByAccountAndStaysUntilThen(t *testing.T) {
+	withHistory(t, func(t *testing.T, east, west *site) {
+		east.accounts.SetAccountPage(2)
+		for i := range 5 {
+			east.payLongAgo(fmt.Sprint("old", i), 100)
+		}
+		east.do("open", 300, "try")
+		handOverBlocked(t, east, west)
+		west.fails("/lockstep/release?live=true", fmt.Sprintf(`[{"slot":%d,"epoch":300}]`, annSlot), "cannot move")
+		wantError(t, catchUp(west, east).Prepare(t.Context(), []int{annSlot}), 500, "cannot move")
+
+		west.do("old1", 100, "apply")
+		must(t, catchUp(east, west).Repair(t.Context(), ann))
+		west.do("old2", 100, "apply")
+		west.do("next", 1, "try")
+		west.want(199, 301, 500)
+
+		east.do("stray", 7, "apply") // An account that is in use takes nothing from a replica.
+		wantError(t, catchUp(east, west).Repair(t.Context(), ann), 500, "different postings")
+		west.want(199, 301, 500)
+	})
+}
+
+func TestAnAccountIsUnblockedAlthoughItsReplicaIsAlwaysBehind(t *testing.T) {
+	withHistory(t, func(t *testing.T, east, west *site) {
+		east.payLongAgo("old", 100)
+		handOverBlocked(t, east, west)
+		c, latest := catchUp(east, west), int64(0)
+		west.do("new0", 1, "apply")
+		c.Source = func(ctx context.Context, path string, body []byte) ([]byte, error) {
+			for range 2 {
+				east.do(fmt.Sprint("new", latest), 1, "apply")
+				latest++
+				west.do(fmt.Sprint("new", latest), 1, "apply")
+			}
+			return east.history(ctx, path, body)
+		}
+		must(t, c.Repair(t.Context(), ann))
+		west.want(899-latest, 0, 101+latest)
+		west.do("next", 1, "try")
+	})
+}
+
+func TestARepairLeavesAnUnprovenAccountBlocked(t *testing.T) {
+	for name, c := range map[string]struct {
+		spoil func(east, west *site)
+		spent int64
+	}{
+		"a posting that only the target has": {func(_, west *site) { west.do("stray", 7, "apply") }, 107},
+		"an entry that the source has lost":  {func(east, _ *site) { east.exec("DELETE FROM lockstep_entry") }, 0},
+		"entries that the target has lost": {func(east, west *site) {
+			for _, gid := range []string{"a", "b"} {
+				east.payLongAgo(gid, 1)
+				west.do(gid, 1, "apply")
+			}
+			west.exec("DELETE FROM lockstep_entry")
+			west.exec("DELETE FROM " + west.p.Barrier().Table())
+		}, 2},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withHistory(t, func(t *testing.T, east, west *site) {
+				east.payLongAgo("old", 100)
+				c.spoil(east, west)
+				handOverBlocked(t, east, west)
+				wantError(t, catchUp(east, west).Repair(t.Context(), ann), 500, "still blocked")
+				wantError(t, west.call("next", 1, "try"), 425, "account_blocked")
+				west.want(1000-c.spent, 0, c.spent)
+			})
+		})
+	}
+}
+
+func TestACoordinatorRepairsWhatItsAdoptionHasBlocked(t *testing.T) {
+	withPayment(t, func(t *testing.T, s scanner, east, west *site) {
+		ctx := t.Context()
+		east.payLongAgo("old", 50)
+		east.releaseLive(200)
+		part := s.r.Table.All()[0]
+		part.Compacts = true
+		must(t, s.arbiter.Init(ctx, s.r.Regions, time.Now(), func(int) string { return "east" }))
+		must(t, registry.Set(ctx, s.arbiter, part))
+		owners, err := s.arbiter.Owners(ctx)
+		must(t, err)
+		moved := slot.Owner{Region: "west", Epoch: 202, Status: slot.Active, Seal: &slot.Seal{Epoch: 101}}
+		must(t, s.arbiter.Change(ctx, arbiter.Change{Slot: annSlot, From: owners[annSlot], To: moved}))
+		p, err := place.New(ctx, place.Config{Self: "west", Arbiter: s.arbiter})
+		must(t, err)
+		var running sync.WaitGroup
+		running.Go(func() { p.Run(ctx) })
+		t.Cleanup(running.Wait)
+		awaitCondition(t, "the participants", func() bool { return p.Registry().Table() != nil })
+
+		must(t, p.Adopt(ctx, []engine.Move{{Slot: annSlot, Owner: moved}}))
+		awaitCondition(t, "the repair", func() bool { return !strings.Contains(west.ok("GET", "/lockstep/blocks", ""), ann) })
+		west.want(850, 0, 150)
+	})
+}
+
+func TestAnAdoptionDoesNotReadAllPostings(t *testing.T) {
+	t.Parallel()
+	east, west := newSite(t, sqlite, true), newSite(t, sqlite, false)
+	for _, s := range []*site{east, west} {
+		s.open(1000)
+		s.enable()
+	}
+	east.do("old", 100, "try", "confirm")
+	const rowsPerPage, pagesOfHistory = 100_000, 200
+	east.insertMany(east.p.Barrier().Table()+" (id, trans_type, gid, branch_id, op, barrier_id, reason)", pagesOfHistory, func(i int) string {
+		return fmt.Sprintf("(%d, 'tcc', 'other%d', '01', 'confirm', '01', 'confirm')", (i+1)*(rowsPerPage+1), i)
+	})
+	c, pages := catchUp(east, west), 0
+	c.Source = func(ctx context.Context, path string, body []byte) ([]byte, error) {
+		pages++
+		return east.history(ctx, path, body)
+	}
+	release := east.releaseLive(200)
+	must(t, c.Complete(t.Context(), []int{annSlot}))
+	t.Logf("%d requests to the source", pages)
+	if pages > 10 {
+		t.Fatal("the pause grows with the history")
+	}
+	west.adopt(202, "", release)
+	must(t, c.Repair(t.Context(), ann))
+	west.want(900, 0, 100)
+}
