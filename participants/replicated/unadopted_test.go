@@ -10,6 +10,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/region/arbiter"
+	"github.com/lockstep-tx/lockstep/region/arbiter/arbitertest"
 	"github.com/lockstep-tx/lockstep/region/place"
 	"github.com/lockstep-tx/lockstep/region/registry"
 	"github.com/lockstep-tx/lockstep/region/slot"
@@ -113,9 +114,10 @@ func TestARepairLeavesAnUnprovenAccountBlocked(t *testing.T) {
 }
 
 func TestACoordinatorRepairsWhatItsAdoptionHasBlocked(t *testing.T) {
-	withPayment(t, func(t *testing.T, s scanner, east, west *site) {
-		ctx := t.Context()
-		east.payLongAgo("old", 50)
+	withHistory(t, func(t *testing.T, east, west *site) {
+		a, _ := arbitertest.Start(t)
+		ctx, s := t.Context(), newScanner(t, a, east, west)
+		east.payLongAgo("old", 150)
 		east.releaseLive(200)
 		part := s.r.Table.All()[0]
 		part.Compacts = true

@@ -843,6 +843,7 @@ interface FailoverPlan {
   deadline_ms: number;
   pause_ms: number;
   hold_ms?: number;
+  max_lag_ms?: number;
   loss?: FailoverLoss;
   who: string;
   why: string;
