@@ -38,8 +38,12 @@ func TestARegionIsLostBetweenReleaseAndAdoption(t *testing.T) {
 	t.Parallel()
 	d := newDeployment(t)
 	d.level(20 * time.Second)
-	tool := d.tool(d.move("handover", "east", "west", "--batch", "1", "--pause", "50ms", "--accounts-wait", "1s")...)
-	d.awaitMoving(tool, 2)
+	var slots []string // The handover stops at its first unadopted slot, which must have an account.
+	for _, id := range d.accounts.moving {
+		slots = append(slots, fmt.Sprint(slot.Of(id)))
+	}
+	tool := d.tool(d.move("handover", "east", "west", "--slots", strings.Join(slots, ","), "--batch", "1", "--pause", "500ms", "--accounts-wait", "1s")...)
+	d.awaitMoving(tool, 1)
 	d.purse["west"].kill()
 	if code := tool.ended(120 * time.Second); code != 1 || !strings.Contains(tool.text(), "are unusable in west") {
 		t.Fatalf("the handover ended with %d:\n%s", code, tool.text())
