@@ -37,6 +37,9 @@ type Config struct {
 	EtcdKey       string   `help:"Key of --etcd-cert." placeholder:"FILE" group:"Store"`
 	JournalUrl    string   `name:"journal-url" help:"SQL journal shared by the region's coordinators: postgres://… or mysql://…. With --embedded it defaults to SQLite in the data directory." placeholder:"URL" secret:"true" group:"Store"`
 
+	JournalDatabases     []string `help:"Spread the journal by slot over these PostgreSQL or MySQL databases, instead of --journal-url. Their order is permanent. See docs/scaling.md." placeholder:"URL" secret:"true" group:"Store"`
+	JournalDatabaseFiles []string `help:"Read --journal-databases from these files, one URL in each. Each new connection uses its file's current user and password." placeholder:"FILE" group:"Store"`
+
 	JournalUrlFile   string   `help:"Read --journal-url from this file. Each new connection uses its current user and password." placeholder:"FILE" group:"Store"`
 	EtcdUser         string   `help:"User name for etcd authentication." placeholder:"NAME" group:"Store"`
 	EtcdPasswordFile string   `help:"File with the password of --etcd-user." placeholder:"FILE" group:"Store"`
@@ -245,11 +248,11 @@ func ReadFile(path string) (map[string]string, error) {
 		case yaml.SequenceNode:
 			var items []string
 			for _, it := range v.Content {
-				if it.Kind != yaml.ScalarNode || scalar(it) == "" || strings.Contains(it.Value, ",") && k.Value != "oidc-roles" {
+				if it.Kind != yaml.ScalarNode || scalar(it) == "" || strings.Contains(it.Value, ",") && k.Value != "oidc-roles" && k.Value != "journal-databases" {
 					errs = append(errs, fmt.Errorf("%s: each list item must be a single value (%s line %d)", k.Value, path, it.Line))
 					continue
 				}
-				items = append(items, strings.ReplaceAll(it.Value, ",", `\,`)) // LDAP group names have commas
+				items = append(items, strings.ReplaceAll(it.Value, ",", `\,`)) // LDAP group names and URLs with several hosts have commas
 			}
 			out[k.Value] = strings.Join(items, ",")
 		case yaml.DocumentNode, yaml.MappingNode, yaml.AliasNode:
@@ -313,7 +316,7 @@ func (c *Config) Check() error {
 		bad("embedded", "no store: give --embedded --data-dir DIR, or --etcd-endpoints and --journal-url")
 	case c.Embedded && c.DataDir == "":
 		bad("data-dir", "the embedded etcd needs a directory")
-	case !c.Embedded && c.JournalUrl == "" && c.JournalUrlFile == "":
+	case !c.Embedded && c.JournalUrl == "" && c.JournalUrlFile == "" && len(c.JournalDatabases)+len(c.JournalDatabaseFiles) == 0:
 		bad("journal-url", "coordinators on an external etcd share a journal: give postgres://… or mysql://…")
 	}
 	if c.JournalUrl != "" {
@@ -326,6 +329,7 @@ func (c *Config) Check() error {
 			bad("journal-url", "SQLite cannot be shared by coordinators: give postgres://… or mysql://…")
 		}
 	}
+	c.checkJournalDatabases(bad)
 	c.checkRequestRules(bad)
 	if _, err := access.ParseTenants(c.Tenants, c.TenantKeys); err != nil {
 		bad("tenants", "%v", err)

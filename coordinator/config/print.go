@@ -40,7 +40,7 @@ func show(f reflect.StructField, v any) string {
 	case []string:
 		quoted := make([]string, len(x))
 		for i := range x {
-			quoted[i] = fmt.Sprintf("%q", x[i])
+			quoted[i] = show(f, x[i])
 		}
 		return "[" + strings.Join(quoted, ", ") + "]"
 	case time.Duration:

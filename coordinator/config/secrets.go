@@ -37,6 +37,9 @@ func (c *Config) readSecrets() (*Config, []error) {
 	read("registry", &out.Registry, &out.RegistryFile)
 	read("alert-webhook", &out.AlertWebhook, &out.AlertWebhookFile)
 	read("pyroscope-url", &out.PyroscopeUrl, &out.PyroscopeUrlFile)
+	if err := out.readJournalDatabases(); err != nil {
+		errs = append(errs, fmt.Errorf("journal-database-files: %w", err))
+	}
 	return &out, errs
 }
 

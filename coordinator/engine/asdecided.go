@@ -37,7 +37,9 @@ func (r *Runner) asDecided(ctx context.Context, n int, txs []*record.Tx, asked *
 	cancel()
 	asked.Add(int64(time.Since(begun)))
 	if err != nil {
-		r.journalAway.Store(now + contradictedRest.Milliseconds())
+		if !r.known.isDown(n) { // Such a database fails at once, and the others can still be asked.
+			r.journalAway.Store(now + contradictedRest.Milliseconds())
+		}
 		r.cfg.Log.Warn("resuming records without checking the journal's decisions", "slot", n, "transactions", len(txs), "err", err)
 		return txs, nil
 	}

@@ -5,6 +5,7 @@ import "context"
 // JournalGuard detects that the journal has lost acknowledged rows, for example in a failover to an asynchronous standby.
 type JournalGuard interface {
 	// Append replaces Journal.Append for rows whose records may then be deleted from the store. Calls do not overlap.
+	// After a slot.PartialError, the rows of the other slots count as written.
 	Append(ctx context.Context, rows []Row) error
 	// Check returns an error that wraps ErrUnavailable if the journal has lost rows of slot n.
 	// taken changes each time this process takes the slot.

@@ -19,6 +19,8 @@ type rowQueue struct {
 	signal chan struct{}
 	taken  time.Time // when rows were last given
 	now    bool      // flush without waiting for company
+	// pausedUntil holds back the slots of a journal database that has failed, so that their rows do not fill every batch.
+	pausedUntil [slot.Count]time.Time
 }
 
 type queuedRow struct {
@@ -101,7 +103,7 @@ func (q *rowQueue) take(delay time.Duration, limit int) (rows []Row, wait time.D
 	}
 	q.order = slices.DeleteFunc(q.order, func(row *queuedRow) bool {
 		joins := row.MayWait && (q.now || hasDueRow[row.Slot] || !at.Before(row.readyAt()))
-		if len(rows) == limit || !isDue(row) && !joins {
+		if len(rows) == limit || at.Before(q.pausedUntil[row.Slot]) || !isDue(row) && !joins {
 			return false
 		}
 		rows = append(rows, row.Row)
@@ -118,6 +120,10 @@ func (q *rowQueue) untilTurn(at time.Time, delay time.Duration, limit int) (wait
 	var urgent, ready int
 	var urgentFor time.Duration
 	for _, row := range q.order {
+		if until := q.pausedUntil[row.Slot]; at.Before(until) {
+			wait = min(wait, until.Sub(at))
+			continue
+		}
 		if row.MayWait {
 			readyFor := at.Sub(row.readyAt())
 			if wait = min(wait, patientTurn-min(readyFor, sinceTaken)); readyFor >= 0 {
@@ -155,7 +161,30 @@ func (q *rowQueue) putBack(rows []Row) {
 	q.order = append(order, q.order...)
 }
 
+// retryFailed puts back the rows that err concerns, pauses their slots, and returns the other rows.
+func (q *rowQueue) retryFailed(rows []Row, err error) (written []Row) {
+	var failed []Row
+	for _, row := range rows {
+		if slot.ErrorFor(err, row.Slot) != nil {
+			failed = append(failed, row)
+		} else {
+			written = append(written, row)
+		}
+	}
+	q.putBack(failed)
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	until := time.Now().Add(journalRetry)
+	for n := range q.pausedUntil {
+		if slot.ErrorFor(err, n) != nil {
+			q.pausedUntil[n] = until
+		}
+	}
+	return written
+}
+
 const (
+	journalRetry     = 500 * time.Millisecond
 	journalBatchRows = 1000
 	// journalCrowd is from how many rows on a turn is longer: fewer are rather written dear than late.
 	journalCrowd = 32
@@ -193,13 +222,10 @@ func (r *Runner) journalLoop(ctx context.Context) {
 		cancel()
 		r.cfg.Observer.Journaled(len(rows), time.Since(start), err)
 		if err != nil {
-			r.rows.putBack(rows)
 			r.cfg.Log.Error("the journal rejects writes; finished transactions stay in etcd", "rows", len(rows), "err", err)
-			select {
-			case <-time.After(500 * time.Millisecond):
-			case <-ctx.Done():
+			if rows = r.rows.retryFailed(rows, err); !slot.IsPartial(err) {
+				pauseFor(ctx, journalRetry)
 			}
-			continue
 		}
 		r.journaled(rows)
 	}

@@ -23,6 +23,8 @@ type Known struct {
 	wake chan struct{}
 	// additions counts the calls of Add.
 	additions atomic.Uint64
+	// databases is nil unless the journal can be down for only some slots.
+	databases spreadJournal
 }
 
 type slotFilter struct {
@@ -76,9 +78,24 @@ func (k *Known) Add(gid txn.Gid) {
 func (k *Known) MaybeKnown(gid txn.Gid) bool {
 	k.mu.RLock()
 	defer k.mu.RUnlock()
-	f := &k.slots[slot.Of(string(gid))]
-	return !f.built || f.has(gid)
+	n := slot.Of(string(gid))
+	f := &k.slots[n]
+	return !f.built || f.has(gid) || k.isDown(n)
 }
+
+// spreadJournal is a Journal that may have several databases.
+type spreadJournal interface{ CheckSlot(n int) error }
+
+// knownIn returns the filters for a journal.
+func knownIn(j Journal) *Known {
+	k := NewKnown()
+	k.databases, _ = j.(spreadJournal)
+	return k
+}
+
+// isDown reports whether the journal database of slot n is down. New gids are then looked up, which refuses them.
+// Their records could not leave the store, and would fill it for the other slots too.
+func (k *Known) isDown(n int) bool { return k.databases != nil && k.databases.CheckSlot(n) != nil }
 
 // Added reports whether the gid may have been added, whether or not its slot is built.
 func (k *Known) Added(gid txn.Gid) bool {

@@ -162,7 +162,7 @@ func NewRunner(cfg Config, store Store, journal Journal, invoker Invoker, forwar
 	cfg = cfg.withDefaults()
 	r := &Runner{
 		cfg: cfg, store: store, journal: journal, invoker: invoker, forward: forward, regions: cfg.Regions, clock: clock,
-		known: NewKnown(), batches: make(chan *Writing, cfg.Committers), rows: newRowQueue(),
+		known: knownIn(journal), batches: make(chan *Writing, cfg.Committers), rows: newRowQueue(),
 		changed: make(chan struct{}), claims: make(chan []int, slot.Count), lifetime: context.Background(), done: make(chan struct{}),
 	}
 	r.losing.turns = make(chan struct{}, handBacksAtOnce)

@@ -2,7 +2,7 @@ package server
 
 import (
 	"context"
-	"errors"
+	"fmt"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -39,20 +39,24 @@ func (s *Server) awaitRegions(ctx context.Context) error {
 }
 
 func (s *Server) bindStores(ctx context.Context) error {
-	if len(s.cfg.EtcdClusters) > 0 {
-		return s.openShards(ctx)
+	clusters, _, err := s.cfg.Shards()
+	if err != nil {
+		return err
 	}
 	stores := identity.Stores{Config: s.cfg, Etcd: s.etcd}
-	if s.regions != nil {
-		stores.Deployment = s.regions.identity.ID
+	if r := s.regions; r != nil {
+		owners, err := r.arbiter.Owners(ctx)
+		if err != nil {
+			return fmt.Errorf("read the slots' owners: %w", err)
+		}
+		stores.Deployment = r.identity.ID
+		stores.Owns = func(n int) bool { return owners[n].Region == s.cfg.Region || owners[n].To == s.cfg.Region }
+		if stores.WitnessedJournal, err = witness.JournalOf(ctx, r.arbiter, s.cfg.Region, len(clusters)); err != nil {
+			return err
+		}
 	}
-	refusal := stores.Bind(ctx, s.journal, s.log)
-	if refusal == nil || s.regions == nil {
-		return refusal
-	}
-	var err error
-	if stores.WitnessedJournal, err = witness.JournalOf(ctx, s.regions.arbiter, s.cfg.Region); err != nil {
-		return errors.Join(refusal, err)
+	if len(clusters) > 0 {
+		return s.openShards(ctx, identity.Shards{Config: s.cfg, Deployment: stores.Deployment, Owns: stores.Owns, WitnessedJournal: stores.WitnessedJournal})
 	}
 	return stores.Bind(ctx, s.journal, s.log)
 }

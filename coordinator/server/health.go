@@ -6,6 +6,7 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -17,22 +18,43 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/internal/etcdadmin"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/health"
 	"github.com/lockstep-tx/lockstep/coordinator/store/etcdstore"
+	"github.com/lockstep-tx/lockstep/region/journal"
+	"github.com/lockstep-tx/lockstep/region/workhealth"
 )
 
 // readyGrace is how long a dependency may fail before the coordinator is unready. It covers a leader election.
 const readyGrace = 5 * time.Second
 
-// buildMonitors prepares the probes of etcd, the journal and the region's own Kafka.
+// monitor probes a dependency. database is set if that is one of the journal's.
+type monitor struct {
+	*health.Monitor
+	database *journal.Journal
+}
+
+// fault returns nil unless the dependency is a database that rejects real writes.
+func (m monitor) fault() *workhealth.Fault {
+	if m.database == nil {
+		return nil
+	}
+	return m.database.Fault()
+}
+
+// buildMonitors prepares the probes of etcd, the journal's databases and the region's own Kafka.
 func (s *Server) buildMonitors(context.Context) error {
-	s.monitors = []*health.Monitor{
-		{Name: "etcd", Probe: func(ctx context.Context) error { return etcdadmin.CheckWritable(ctx, s.etcd, etcdstore.Prefix) }},
-		{Name: "journal", Probe: s.probeJournal},
+	add := func(name string, db *journal.Journal, probe func(context.Context) error) {
+		s.monitors = append(s.monitors, monitor{&health.Monitor{Name: name, Probe: probe}, db})
+	}
+	add("etcd", nil, func(ctx context.Context) error { return etcdadmin.CheckWritable(ctx, s.etcd, etcdstore.Prefix) })
+	databases := s.journal.Databases()
+	for i, db := range databases {
+		add(health.JournalName(i, len(databases)), db, func(ctx context.Context) error { return probeJournal(ctx, db) })
 	}
 	if s.regions != nil {
-		s.monitors = append(s.monitors, &health.Monitor{Name: "kafka", Probe: s.regions.replica.CheckKafka})
+		add("kafka", nil, s.regions.replica.CheckKafka)
 	}
 	for _, m := range s.monitors {
-		probe, target := m.Probe, health.Target{Kind: health.Kind(m.Name), Region: s.cfg.Region}
+		kind, name, _ := strings.Cut(m.Name, " ")
+		probe, target := m.Probe, health.Target{Kind: health.Kind(kind), Region: s.cfg.Region, Name: name}
 		m.Probe = func(ctx context.Context) error { return s.noteProbe(target, func() error { return probe(ctx) }) }
 		options := prometheus.GaugeOpts{Name: "lockstep_dependency_up", Help: "1 if the last probe of the dependency succeeded, and it accepts real writes.", ConstLabels: prometheus.Labels{"dependency": m.Name}}
 		err := s.metrics.Registry().Register(prometheus.NewGaugeFunc(options, func() float64 {
@@ -48,14 +70,19 @@ func (s *Server) buildMonitors(context.Context) error {
 }
 
 // probeJournal also starts the search for what slow writes wait for, so that the first status has the answer.
-func (s *Server) probeJournal(ctx context.Context) error {
-	s.journal.SlowWrites()
-	return s.journal.CheckWritable(ctx)
+func probeJournal(ctx context.Context, db *journal.Journal) error {
+	db.SlowWrites()
+	return db.CheckWritable(ctx)
 }
 
 // unready returns why the coordinator should get no requests, or "". The text is shown without authentication.
 func (s *Server) unready() string {
+	// All coordinators share the journal's databases, so one failed database must not take them out of the load balancer.
+	hasJournal := slices.ContainsFunc(s.monitors, func(m monitor) bool { return m.database != nil && m.Err(readyGrace) == nil })
 	for _, m := range s.monitors {
+		if m.database != nil && hasJournal {
+			continue
+		}
 		if m.Err(readyGrace) != nil && (m.Name != "kafka" || !s.cfg.ReadyWithoutKafka) {
 			return m.Name + " does not accept writes; see the log or run lockstep doctor"
 		}
@@ -67,14 +94,14 @@ func (s *Server) unready() string {
 }
 
 // failureOf returns why a dependency's probe or its real work fails, or "", and for how many milliseconds.
-func (s *Server) failureOf(m *health.Monitor) (cause string, forMillis int64) {
+func (s *Server) failureOf(m monitor) (cause string, forMillis int64) {
 	if err := m.Err(0); err != nil {
 		cause, forMillis = err.Error(), max(1, m.FailingFor().Milliseconds())
-		if m.Name == string(health.Journal) && !errors.Is(err, health.ErrStarting) {
-			cause = cmp.Or(s.journal.Stall(), cause)
+		if m.database != nil && !errors.Is(err, health.ErrStarting) {
+			cause = cmp.Or(m.database.Stall(), cause)
 		}
 	}
-	if fault := s.journal.Fault(); fault != nil && m.Name == string(health.Journal) {
+	if fault := m.fault(); fault != nil {
 		return cmp.Or(cause, "it rejects writes: "+fault.Cause), max(forMillis, fault.ForMillis)
 	}
 	return cause, forMillis
@@ -93,10 +120,13 @@ func (s *Server) failingMillis() map[string]int64 {
 
 // degraded returns RegionStatus.Degraded.
 func (s *Server) degraded() map[string]string {
-	if fault := s.journal.Fault(); fault != nil && !fault.OfServer {
-		return map[string]string{string(health.Journal): "it rejects writes: " + fault.Cause}
+	out := map[string]string{}
+	for _, m := range s.monitors {
+		if fault := m.fault(); fault != nil && !fault.OfServer {
+			out[m.Name] = "it rejects writes: " + fault.Cause
+		}
 	}
-	return nil
+	return out
 }
 
 // failing returns the errors of the dependencies that do not work at all.

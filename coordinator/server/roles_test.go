@@ -32,7 +32,7 @@ var admitted = map[string]string{
 		Coordinator/Begin Coordinator/Register Coordinator/Commit Coordinator/Abort Coordinator/Execute Accounts/Read`,
 	"viewer operator admin": `/ /v1/ /debug/clock/ GET:/metrics /api/metrics GET:/v1/control/any POST:/v1/control/any
 		GET:/v1/transactions GET:/v1/transaction GET:/v1/transaction/resolvable GET:/v1/status GET:/v1/slots GET:/v1/activity GET:/v1/floors GET:/v1/floors/held
-		GET:/v1/journal/loss GET:/v1/region/applied GET:/v1/region/holds GET:/v1/region/health GET:/v1/region/paths GET:/v1/region/accounts GET:/v1/region/status GET:/v1/region/stores GET:/v1/region/participant-stores GET:/v1/region/epochs GET:/v1/region/heads GET:/v1/region/exposure
+		GET:/v1/journal/loss GET:/v1/region/applied GET:/v1/region/holds GET:/v1/region/health GET:/v1/region/paths GET:/v1/region/accounts GET:/v1/region/status GET:/v1/region/stores GET:/v1/region/participant-stores GET:/v1/region/epochs GET:/v1/region/heads GET:/v1/region/received GET:/v1/region/exposure
 		GET:/v1/transaction/end GET:/v1/drift/outbox GET:/v1/drift/sums GET:/v1/drift/prints GET:/v1/drift/heads GET:/v1/drift/checksums GET:/v1/drift/reach
 		/debug/pprof/ /debug/pprof/profile /debug/pprof/symbol /debug/pprof/trace Health/List ServerReflection/ServerReflectionInfo`,
 	"operator admin": `POST:forceStop GET:resetCronTime POST:resetNextCronTime GET:subscribe GET:unsubscribe DELETE:topic/{name} GET:scanKV GET:queryKV

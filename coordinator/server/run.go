@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/lockstep-tx/lockstep/coordinator/telemetry"
+	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
 // compactEvery is how often the store's history is dropped, trimEvery how often the journal's.
@@ -65,7 +66,9 @@ func (s *Server) Run(ctx context.Context) error {
 	defer context.AfterFunc(ctx, unlist)() // Leave the registry before requests drain.
 	g.Go(func() error { return s.register(listed) })
 	g.Go(func() error { s.trim(gctx); return nil })
-	g.Go(func() error { s.indexJournal(gctx); return nil })
+	for _, db := range s.journal.Databases() {
+		g.Go(func() error { s.indexJournal(gctx, db); return nil })
+	}
 	g.Go(func() error { s.maintainReceipts(gctx); return nil })
 	if s.alerts != nil {
 		g.Go(func() error { s.alerts.Run(gctx); return nil })
@@ -177,13 +180,10 @@ func (s *Server) trim(ctx context.Context) {
 		}
 		for {
 			n, err := s.journal.Trim(ctx, cutoff, now.Add(-s.cfg.KeepOutcomes).UnixMilli(), 5000)
-			if err != nil {
-				if ctx.Err() == nil {
-					s.log.Warn("the journal was not trimmed", "err", err)
-				}
-				break
+			if err != nil && ctx.Err() == nil {
+				s.log.Warn("the journal was not trimmed", "err", err)
 			}
-			if n < 5000 {
+			if n < 5000 || slot.UnlessPartial(err) != nil {
 				break
 			}
 		}

@@ -3,13 +3,15 @@ package server
 import (
 	"context"
 	"time"
+
+	"github.com/lockstep-tx/lockstep/region/journal"
 )
 
 // indexEvery is far longer than an append, so the rows below one round's newest id have committed by the next round.
 const indexEvery = 30 * time.Second
 
-// indexJournal maintains the search index until ctx ends.
-func (s *Server) indexJournal(ctx context.Context) {
+// indexJournal maintains one database's search index until ctx ends.
+func (s *Server) indexJournal(ctx context.Context, db *journal.Journal) {
 	var settled int64
 	for failing := false; ; {
 		select {
@@ -17,7 +19,7 @@ func (s *Server) indexJournal(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
-		newest, err := s.journal.UpdateSearchIndex(ctx, settled)
+		newest, err := db.UpdateSearchIndex(ctx, settled)
 		if err != nil && !failing && ctx.Err() == nil {
 			s.log.Warn("searches are slow because their index cannot be updated; if privileges are missing, run lockstep migrate and grant access to lockstep_search", "err", err)
 		}

@@ -87,7 +87,7 @@ type Server struct {
 	listen   listeners
 	front    *front
 	regions  *regions // nil where there is one
-	monitors []*health.Monitor
+	monitors []monitor
 	stops    []func() error
 	stopping atomic.Bool
 
@@ -105,8 +105,8 @@ type Server struct {
 	// lastKnown is nil without regions, and with --survive region.
 	lastKnown *lastknown.Cache
 
-	unquoteKeys    bool
-	journalURLFile string
+	unquoteKeys  bool
+	journalFiles []string
 }
 
 // startTimeout bounds the start of the embedded member and the first answer of an external cluster.
@@ -127,12 +127,12 @@ func open(ctx context.Context, cfg *config.Config, version string, log *slog.Log
 	if err := cfg.Check(); err != nil {
 		return nil, err
 	}
-	journalURLFile := cfg.JournalUrlFile
+	journalFiles := cfg.JournalFiles()
 	cfg, err := cfg.WithSecrets()
 	if err != nil {
 		return nil, err
 	}
-	s := &Server{TrimEvery: min(trimEvery, max(cfg.KeepFinished, time.Second)), cfg: cfg, version: version, log: log, clock: clock.New(), journalURLFile: journalURLFile}
+	s := &Server{TrimEvery: min(trimEvery, max(cfg.KeepFinished, time.Second)), cfg: cfg, version: version, log: log, clock: clock.New(), journalFiles: journalFiles}
 	for _, step := range []func(context.Context) error{
 		s.noted(s.openSecurity), s.noted(s.openKeyset), s.noted(s.openListeners), s.openFront, s.chooseKeyRule,
 		s.noted(timed(s.openStore)), s.noted(timed(s.openJournal)), timed(s.openLastKnown), s.noted(s.awaitRegions),
@@ -220,10 +220,14 @@ func (s *Server) openStore(ctx context.Context) error {
 }
 
 func (s *Server) openJournal(ctx context.Context) error {
-	s.front.say("waiting for an answer from its --journal-url")
-	j, err := journal.OpenFollowing(ctx, s.cfg.JournalAddress(), s.journalURLFile)
+	key := "journal-url"
+	if len(s.cfg.JournalDatabases) > 0 {
+		key = "journal-databases"
+	}
+	s.front.say("waiting for an answer from its --" + key)
+	j, err := journal.OpenAll(ctx, s.cfg.JournalAddresses(), s.journalFiles)
 	if err != nil {
-		return fmt.Errorf("journal-url: %w", err)
+		return fmt.Errorf("%s: %w", key, err)
 	}
 	s.journal = j
 	s.onClose(j.Close)

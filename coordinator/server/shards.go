@@ -13,16 +13,7 @@ import (
 )
 
 // openShards replaces the pairing of one etcd cluster in a region that has several.
-func (s *Server) openShards(ctx context.Context) (err error) {
-	stores := identity.Shards{Config: s.cfg}
-	if s.regions != nil {
-		owners, err := s.regions.arbiter.Owners(ctx)
-		if err != nil {
-			return fmt.Errorf("read the slots' owners: %w", err)
-		}
-		stores.Deployment = s.regions.identity.ID
-		stores.Owns = func(n int) bool { return owners[n].Region == s.cfg.Region || owners[n].To == s.cfg.Region }
-	}
+func (s *Server) openShards(ctx context.Context, stores identity.Shards) (err error) {
 	if s.shards, err = shards.Open(ctx, stores, s.etcd, s.journal, s.log); err != nil {
 		return err
 	}

@@ -7,6 +7,8 @@ etcd-ca: ""
 etcd-cert: ""
 etcd-key: ""
 journal-url: ""
+journal-databases: []
+journal-database-files: []
 journal-url-file: ""
 etcd-user: ""
 etcd-password-file: ""

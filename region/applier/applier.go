@@ -86,7 +86,9 @@ type Applier struct {
 	cuts    map[[2]int]int    // how often a chain was taken back
 	// drained has the position at which this process last caught up with a chain. It has sent nothing after that.
 	drained map[[2]int]uint64
-	stuck   map[[2]int]string // chains that wait for a participant in vain, with for which
+	// unread is the partial error of the last read of the positions. Its slots wait, or they would start again from 0.
+	unread error
+	stuck  map[[2]int]string // chains that wait for a participant in vain, with for which
 }
 
 // New makes an Applier.
@@ -172,6 +174,12 @@ func (a *Applier) have(at [2]int) uint64 {
 	return a.applied[at]
 }
 
+func (a *Applier) isUnread(n int) bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return slot.ErrorFor(a.unread, n) != nil
+}
+
 // Have is how far a chain is applied to the copies here, as far as is known: 0 where nothing is.
 func (a *Applier) Have(origin, n int) uint64 { return a.have([2]int{origin, n}) }
 
@@ -220,13 +228,14 @@ func (a *Applier) back(at [2]int, seq uint64) {
 // look reads how far the chains are applied, also by others. What was noted and has gone back was cut.
 func (a *Applier) look(ctx context.Context) error {
 	applied, err := a.cfg.Journal.Applied(ctx)
-	if err != nil {
+	if slot.UnlessPartial(err) != nil {
 		return err
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
+	a.unread = err
 	for at, have := range a.applied {
-		if _, open := a.unnoted[at]; !open && applied[at] < have {
+		if _, open := a.unnoted[at]; !open && applied[at] < have && slot.ErrorFor(err, at[1]) == nil {
 			a.back(at, applied[at])
 		}
 	}
@@ -256,7 +265,7 @@ func (a *Applier) Run(ctx context.Context) {
 		if idle {
 			a.cfg.Ends(func(origin, n int, seq uint64) {
 				at := [2]int{origin, n}
-				if seq <= a.have(at) {
+				if seq <= a.have(at) || a.isUnread(n) {
 					return
 				}
 				if !a.cfg.Applies(origin, n) { // Another process may send the new events first.
@@ -341,7 +350,7 @@ func (a *Applier) write(ctx context.Context) {
 	if err := a.cfg.Journal.SetApplied(nctx, seqs); err != nil {
 		a.cfg.Log.Warn("could not save the replica position; retrying", "chains", len(seqs), "err", err)
 		for at, seq := range seqs {
-			if a.have(at) >= seq { // else it was cut meanwhile
+			if slot.ErrorFor(err, at[1]) != nil && a.have(at) >= seq { // else it was cut meanwhile
 				a.note(at, seq)
 			}
 		}

@@ -123,12 +123,15 @@ func (p *Publisher) begin(ctx context.Context, t *part) error {
 	if len(gained) == 0 {
 		return nil
 	}
+	concernsGained := func(err error) bool {
+		return slices.ContainsFunc(gained, func(n int) bool { return slot.ErrorFor(err, n) != nil })
+	}
 	bounds, err := p.bounds(ctx)
-	if err != nil {
+	if concernsGained(err) {
 		return err
 	}
 	heads, err := p.cfg.Load(ctx) // after the cuts were read: it is of a time after them
-	if err != nil {
+	if concernsGained(err) {
 		return err
 	}
 	published := map[int]record.Head{}
@@ -191,7 +194,7 @@ func (p *Publisher) reassign(t *part) (gained []int) {
 			t.release(n)
 		}
 		switch mine := p.cfg.Publishes(n); {
-		case mine && !t.active[n]:
+		case mine && !t.active[n] && p.cfg.Readable(n):
 			gained = append(gained, n)
 		case !mine && t.active[n]:
 			t.release(n)

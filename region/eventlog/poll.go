@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/clock"
+	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
 // This file has the publisher's periodic work on the journal.
@@ -41,7 +42,9 @@ func (p *Publisher) poll(ctx context.Context) {
 	for p.awaitPoll(ctx, took) {
 		if err := p.store(ctx); err != nil {
 			p.cfg.Log.Warn("could not save the published positions; retrying", "err", err)
-			continue
+			if !slot.IsPartial(err) {
+				continue
+			}
 		}
 		if now := time.Now().Truncate(boundsEvery); !now.Equal(cutsRead) {
 			cutsRead = now
@@ -101,12 +104,12 @@ func (p *Publisher) stalledSince(before map[int]uint64) (behind map[int]uint64, 
 // search has the slots read from the journal whose next event is there and not in memory.
 func (p *Publisher) search(ctx context.Context) error {
 	slots, err := p.cfg.Unread(ctx)
-	if err != nil {
+	if slot.UnlessPartial(err) != nil {
 		return fmt.Errorf("list the slots with unpublished events: %w", err)
 	}
 	// A slot's previous holder may have published past this process. Those events must still reach this region's replicas.
 	saved, err := p.cfg.Load(ctx)
-	if err != nil {
+	if slot.UnlessPartial(err) != nil {
 		return fmt.Errorf("read the published positions: %w", err)
 	}
 	for _, h := range saved {

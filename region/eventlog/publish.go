@@ -12,6 +12,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/record"
+	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
 // Source is the region's journal, as far as a Publisher needs it.
@@ -41,6 +42,9 @@ type PublisherConfig struct {
 	// Publishes replaces Mine if the process that appends a slot's events also publishes them. Unread is then asked rarely,
 	// except after this process gains slots or finds events that it has not appended.
 	Publishes func(slot int) bool
+	// Readable reports whether the journal's database of a slot is up. The other slots do not wait for one that is not.
+	// With it, Load, Store, Unread and Bounds may return a slot.PartialError. nil means always.
+	Readable func(slot int) bool
 	// Poll is how often Unread is asked; 0 means 500 ms. A slow journal is asked less often, down to once a second.
 	Poll time.Duration
 	// Retention of the topic, where it has to be made; 0 means 7 days.
@@ -87,6 +91,9 @@ func NewPublisher(cfg PublisherConfig) *Publisher {
 	}
 	if cfg.Mine == nil {
 		cfg.Mine = func(int) bool { return true }
+	}
+	if cfg.Readable == nil {
+		cfg.Readable = func(int) bool { return true }
 	}
 	if cfg.Sent == nil {
 		cfg.Sent = func(int, time.Duration) {}
@@ -205,8 +212,8 @@ func (p *Publisher) store(ctx context.Context) error {
 	}
 	slices.SortFunc(heads, func(a, b Head) int { return a.Slot - b.Slot })
 	err := p.cfg.Store(ctx, heads)
-	if err != nil {
-		for _, h := range heads {
+	for _, h := range heads {
+		if slot.ErrorFor(err, h.Slot) != nil {
 			t := p.parts[h.Slot%len(p.parts)]
 			t.mu.Lock()
 			t.dirty[h.Slot] = true
@@ -342,7 +349,7 @@ func (p *Publisher) collect(ctx context.Context, t *part) ([]record.Event, error
 	for n := range t.read {
 		todo[n] = true
 	}
-	maps.DeleteFunc(todo, func(n int, _ bool) bool { return !t.active[n] })
+	maps.DeleteFunc(todo, func(n int, _ bool) bool { return !t.active[n] || t.read[n] && !p.cfg.Readable(n) })
 	t.mu.Unlock()
 	var out []record.Event
 	size := 0

@@ -58,10 +58,12 @@ var (
 	ParticipantStore = Format{"participant-store", "the database's identity table", 1}
 	Positions        = Format{"positions", "the participants' positions", 1}
 
-	// ShardIdentity replaces Identity in a region with several etcd clusters, so that older releases refuse them.
+	// ShardIdentity replaces Identity in a region with several etcd clusters or journal databases, so that older releases refuse them.
 	ShardIdentity = Format{"identity", "the store identity", 2}
 	// EncryptedBackup replaces Backup for a backup whose files are encrypted.
 	EncryptedBackup = Format{"backup", "the backup", 2}
+	// ShardBackup replaces both for a backup with several journal databases or etcd clusters.
+	ShardBackup = Format{"backup", "the backup", 3}
 	// ShardBarrier replaces Barrier in each database of a participant that has several, for the same reason.
 	ShardBarrier = Format{"barrier", "the barrier schema", 2}
 	// CompactReplicated replaces Replicated in a database with compact rows. Snapshots and repairs keep version 1.

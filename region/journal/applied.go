@@ -9,7 +9,7 @@ import (
 )
 
 // Applied gives how far the participants' copies have what the chains say, by origin and slot.
-func (j *Journal) Applied(ctx context.Context) (map[[2]int]uint64, error) {
+func (j *database) Applied(ctx context.Context) (map[[2]int]uint64, error) {
 	rows, err := j.read.QueryContext(ctx, "SELECT origin, slot, seq FROM lockstep_applied")
 	if err != nil {
 		return nil, fmt.Errorf("read what is applied in the journal at %s: %w", j.where, err)
@@ -29,7 +29,7 @@ func (j *Journal) Applied(ctx context.Context) (map[[2]int]uint64, error) {
 
 // SetApplied notes that the copies have chains up to their seqs, by origin and slot; none goes back, but
 // where the chain was cut and is not that far any more. Durable on nil.
-func (j *Journal) SetApplied(ctx context.Context, seqs map[[2]int]uint64) error {
+func (j *database) SetApplied(ctx context.Context, seqs map[[2]int]uint64) error {
 	rows := make([][]any, 0, len(seqs))
 	for at, seq := range seqs {
 		rows = append(rows, []any{at[0], at[1], int64(seq)})
@@ -43,7 +43,7 @@ func (j *Journal) SetApplied(ctx context.Context, seqs map[[2]int]uint64) error 
 }
 
 // mendApplied bounds what a process that did not know of a cut has noted after it: by the last event that the journal has.
-func (j *Journal) mendApplied(ctx context.Context, tx *sql.Tx, seqs map[[2]int]uint64) error {
+func (j *database) mendApplied(ctx context.Context, tx *sql.Tx, seqs map[[2]int]uint64) error {
 	doubtful, err := doubtfulPositions(ctx, tx, "lockstep_applied", false)
 	if err != nil {
 		return err
@@ -64,7 +64,7 @@ func (j *Journal) mendApplied(ctx context.Context, tx *sql.Tx, seqs map[[2]int]u
 }
 
 // lastOf is the number of the last event of a chain in the journal, or of the cut where that is further.
-func (j *Journal) lastOf(ctx context.Context, tx *sql.Tx, origin, n int) (uint64, error) {
+func (j *database) lastOf(ctx context.Context, tx *sql.Tx, origin, n int) (uint64, error) {
 	var last int64
 	for _, stmt := range []string{
 		"SELECT coalesce(max(seq), 0) FROM lockstep_cut WHERE origin = ? AND slot = ?",

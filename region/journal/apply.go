@@ -42,11 +42,20 @@ type ApplyConfig struct {
 // contradiction. A forced seal bounds its epoch (ADR 9): what comes after it goes to the divergence record and holds nothing
 // up; a chain that is past it here is cut before anything else is done with its slot; and of a frozen chain nothing of the
 // epoch is judged before its seal is known. What contradicts otherwise stops the chain of (origin, slot), with the event kept as a divergence, and no other
-// chain. Rows, watermarks and the offset of a batch are in one SQL transaction.
+// chain. Rows, watermarks and the offset of a batch are in one SQL transaction in each database.
 //
 // Several processes may apply the same events at once: the watermarks' rows are locked. Safe for concurrent use.
 type Applier struct {
-	j   *Journal
+	j     *Journal
+	parts []*databaseApplier
+}
+
+// databaseApplier is an Applier's work in one database.
+type databaseApplier struct {
+	// offsetSaved has the time of the last saved offset, by origin and partition.
+	offsetSaved sync.Map
+
+	j   *database
 	cfg ApplyConfig
 
 	turns turns
@@ -70,12 +79,12 @@ type sealsKnown struct {
 const askAgain = 200 * time.Millisecond
 
 // Applier makes one. From now on the Journal knows which chains are its own region's.
-func (j *Journal) Applier(cfg ApplyConfig) *Applier {
+func (j *database) Applier(cfg ApplyConfig) *databaseApplier {
 	j.own.Store(int64(cfg.Own))
 	if cfg.Now == nil {
 		cfg.Now = time.Now
 	}
-	return &Applier{j: j, cfg: cfg, frozen: map[[2]int]uint64{}, bound: map[boundTo]bool{}}
+	return &databaseApplier{j: j, cfg: cfg, frozen: map[[2]int]uint64{}, bound: map[boundTo]bool{}}
 }
 
 // Poison is a message that is no event, with the slot that its key named.
@@ -162,7 +171,7 @@ func (r *Result) noteApplied(e *record.Event) {
 
 // Apply writes a batch; calls at once share SQL transactions. On nil everything that Result says is durable; on an error
 // nothing or all of it may be, and all may be repeated. What is in Gaps and Waiting was not kept: the caller brings it again.
-func (a *Applier) Apply(ctx context.Context, b Batch) (Result, error) {
+func (a *databaseApplier) Apply(ctx context.Context, b Batch) (Result, error) {
 	w := &applying{a: a, b: &b}
 	w.sort()
 	unknown, unsure := a.learn(ctx, b.Origin, w.sorted)
@@ -179,7 +188,7 @@ func (a *Applier) Apply(ctx context.Context, b Batch) (Result, error) {
 }
 
 // note remembers what a batch found of frozen chains and made of bounded ones.
-func (a *Applier) note(w *applying) {
+func (a *databaseApplier) note(w *applying) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for _, b := range w.bound {
@@ -198,7 +207,7 @@ const asksAtOnce = 64
 
 // learn asks for the seals of slots with an epoch that is new, and of frozen ones whose seal is not known. The slots for
 // which nobody answers wait.
-func (a *Applier) learn(ctx context.Context, origin int, events map[int][]*record.Event) (unknown map[int]bool, unsure error) {
+func (a *databaseApplier) learn(ctx context.Context, origin int, events map[int][]*record.Event) (unknown map[int]bool, unsure error) {
 	unknown = map[int]bool{}
 	if a.cfg.Seals == nil {
 		return unknown, nil
@@ -235,7 +244,7 @@ func (a *Applier) learn(ctx context.Context, origin int, events map[int][]*recor
 
 // readSeals prefers the arbiter, which also knows whether the epoch itself has ended.
 // The known seals are as good as an earlier answer of the arbiter, so it does not wait long if it has those.
-func (a *Applier) readSeals(ctx context.Context, n int, epoch slot.Epoch) ([]slot.Seal, error) {
+func (a *databaseApplier) readSeals(ctx context.Context, n int, epoch slot.Epoch) ([]slot.Seal, error) {
 	if a.cfg.KnownSeals == nil {
 		return a.cfg.Seals(ctx, n)
 	}
@@ -255,7 +264,7 @@ func (a *Applier) readSeals(ctx context.Context, n int, epoch slot.Epoch) ([]slo
 }
 
 // learned keeps the seals of a slot as they were read when an event of epoch high had been seen.
-func (a *Applier) learned(n int, high uint64, seals []slot.Seal) {
+func (a *databaseApplier) learned(n int, high uint64, seals []slot.Seal) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	// Seals are never taken back: of two answers the longer is the later.
@@ -266,7 +275,7 @@ func (a *Applier) learned(n int, high uint64, seals []slot.Seal) {
 }
 
 // knows says that nothing has to be asked for events of epochs from low to high.
-func (a *Applier) knows(origin, n int, low, high uint64) bool {
+func (a *databaseApplier) knows(origin, n int, low, high uint64) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	k := &a.seals[n]
@@ -277,7 +286,7 @@ func (a *Applier) knows(origin, n int, low, high uint64) bool {
 	return low > frozen || sealKnown(k.seals, origin, frozen) || a.cfg.Now().Sub(k.asked) < askAgain
 }
 
-func (a *Applier) sealsOf(n int) []slot.Seal {
+func (a *databaseApplier) sealsOf(n int) []slot.Seal {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.seals[n].seals
@@ -285,7 +294,7 @@ func (a *Applier) sealsOf(n int) []slot.Seal {
 
 // applying is one batch on its way.
 type applying struct {
-	a      *Applier
+	a      *databaseApplier
 	b      *Batch
 	slots  []int
 	sorted map[int][]*record.Event // by slot, in order

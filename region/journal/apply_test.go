@@ -406,7 +406,7 @@ func TestABatchIsAppliedAsAWholeOrNotAtAll(t *testing.T) {
 		ctx := context.Background()
 		a := j.Applier(ApplyConfig{Own: 1})
 		rows := inSlot(&sample.Maker{Epoch: 102}, "a", 0, 3)
-		if _, err := j.write.Exec("ALTER TABLE lockstep_offset RENAME TO elsewhere"); err != nil {
+		if _, err := j.all[0].write.Exec("ALTER TABLE lockstep_offset RENAME TO elsewhere"); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := a.Apply(ctx, Batch{Origin: 2, Offset: 6, Events: chainOfRows(rows)}); err == nil {
@@ -418,7 +418,7 @@ func TestABatchIsAppliedAsAWholeOrNotAtAll(t *testing.T) {
 		if tx, err := j.Get(ctx, rows[0].Gid); err != nil || tx != nil {
 			t.Fatalf("a row of what was not applied: %+v, %v", tx, err)
 		}
-		if _, err := j.write.Exec("ALTER TABLE elsewhere RENAME TO lockstep_offset"); err != nil {
+		if _, err := j.all[0].write.Exec("ALTER TABLE elsewhere RENAME TO lockstep_offset"); err != nil {
 			t.Fatal(err)
 		}
 		apply(t, a, Batch{Origin: 2, Offset: 6, Events: chainOfRows(rows)})
@@ -434,11 +434,11 @@ func TestBatchesThatComeAtOnceShareATransaction(t *testing.T) {
 		j := open(t, url)
 		ctx := context.Background()
 		a := j.Applier(ApplyConfig{Own: 1})
-		hold, err := j.write.BeginTx(ctx, nil) // everybody waits: on SQLite for the connection, elsewhere for the row
+		hold, err := j.all[0].write.BeginTx(ctx, nil) // everybody waits: on SQLite for the connection, elsewhere for the row
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := j.put(ctx, hold, "lockstep_offset (origin, part, next_offset)", "origin, part", "next_offset = new(next_offset)", [][]any{{2, 0, 1}, {2, 4, 1}}); err != nil {
+		if err := j.all[0].put(ctx, hold, "lockstep_offset (origin, part, next_offset)", "origin, part", "next_offset = new(next_offset)", [][]any{{2, 0, 1}, {2, 4, 1}}); err != nil {
 			t.Fatal(err)
 		}
 		returned := make(chan struct{})
@@ -461,7 +461,7 @@ func TestBatchesThatComeAtOnceShareATransaction(t *testing.T) {
 				switch {
 				case part == 4 && !errors.Is(err, context.Canceled):
 					t.Errorf("the caller who left got %v", err)
-				case part == 3 && (err != nil) != (j.d.name == "postgres"):
+				case part == 3 && (err != nil) != (j.all[0].d.name == "postgres"):
 					t.Errorf("a text that PostgreSQL alone does not take: %v", err)
 				case part != 3 && part != 4 && (err != nil || res.Applied != len(events) || len(res.Marks) != 1):
 					t.Errorf("part %d: %+v, %v", part, res, err)

@@ -33,7 +33,7 @@ func (w *applying) excludes(other *applying) bool {
 	return w.b.Origin != other.b.Origin || slices.ContainsFunc(w.slots, func(n int) bool { return other.sorted[n] != nil })
 }
 
-func (g applyGroup) run(ctx context.Context, j *Journal, tx *sql.Tx) error {
+func (g applyGroup) run(ctx context.Context, j *database, tx *sql.Tx) error {
 	if err := g.lock(ctx, j, tx); err != nil {
 		return err
 	}
@@ -60,7 +60,7 @@ func (g applyGroup) run(ctx context.Context, j *Journal, tx *sql.Tx) error {
 }
 
 // lock locks the watermarks, and removes the events that are past a forced seal.
-func (g applyGroup) lock(ctx context.Context, j *Journal, tx *sql.Tx) error {
+func (g applyGroup) lock(ctx context.Context, j *database, tx *sql.Tx) error {
 	var slots []int
 	for _, w := range g {
 		slots = append(slots, w.slots...)
@@ -103,7 +103,7 @@ func (g applyGroup) gids() (gids [][]byte) {
 	return gids
 }
 
-func (j *Journal) knownRows(ctx context.Context, tx *sql.Tx, gids [][]byte) (map[txn.Gid]*known, error) {
+func (j *database) knownRows(ctx context.Context, tx *sql.Tx, gids [][]byte) (map[txn.Gid]*known, error) {
 	found := map[txn.Gid]*known{}
 	most := 500
 	if j.d.single {
@@ -129,7 +129,7 @@ func (j *Journal) knownRows(ctx context.Context, tx *sql.Tx, gids [][]byte) (map
 	return found, nil
 }
 
-func (g applyGroup) write(ctx context.Context, j *Journal, tx *sql.Tx) error {
+func (g applyGroup) write(ctx context.Context, j *database, tx *sql.Tx) error {
 	var rows []*engine.Row
 	var moved []record.Event
 	var parked []Divergence

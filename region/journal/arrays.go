@@ -12,7 +12,7 @@ import (
 // This file builds statements for lists. PostgreSQL gets arrays, so that it need not parse and plan a statement for each length.
 
 // valuesOf returns the part of an INSERT that supplies the rows, and its arguments.
-func (j *Journal) valuesOf(rows [][]any) (string, []any) {
+func (j *database) valuesOf(rows [][]any) (string, []any) {
 	if j.d.numbered && len(rows) > 1 {
 		if source, args, ok := unnested(rows); ok {
 			return source, args
@@ -62,7 +62,7 @@ func columnOf[T any](rows [][]any, i int) (column []T, ok bool) {
 }
 
 // inSlots returns a comparison with a list of slots, and its arguments.
-func (j *Journal) inSlots(slots []int) (string, []any) {
+func (j *database) inSlots(slots []int) (string, []any) {
 	if j.d.numbered {
 		return "= ANY (" + sqlconn.Unsized("?::bigint[]") + "::bigint[])", []any{slots}
 	}
@@ -74,7 +74,7 @@ func (j *Journal) inSlots(slots []int) (string, []any) {
 }
 
 // selectByGid returns a query for the rows of some transactions, and its arguments.
-func (j *Journal) selectByGid(gids [][]byte) (string, []any) {
+func (j *database) selectByGid(gids [][]byte) (string, []any) {
 	if j.d.numbered {
 		// A plan for a nearly empty journal may scan it. The comment forces a new plan whenever the lookups have doubled.
 		query := "SELECT found.* FROM unnest(" + sqlconn.Unsized("$1::bytea[]") + ") AS wanted (key), LATERAL (%sWHERE gid = wanted.key OFFSET 0) AS found /* plan %d */"

@@ -15,7 +15,7 @@ const backlogPage = 8192
 
 // EachFinished reads the transactions that finished in some spans, in pages that cover all spans at once.
 // A span is read to its end or its first gap. visit receives consecutive parts of it, so a caller can resume after an error.
-func (j *Journal) EachFinished(ctx context.Context, spans []Span, visit func(read Span, finished []*record.Tx) error) error {
+func (j *database) EachFinished(ctx context.Context, spans []Span, visit func(read Span, finished []*record.Tx) error) error {
 	for len(spans) > 0 {
 		page := slices.Clone(spans)
 		for i, span := range page {
@@ -57,7 +57,7 @@ func finishedGids(events []record.Event) (gids []string) {
 	return gids
 }
 
-func (j *Journal) visitFinished(ctx context.Context, page []Span, gids [][]string, visit func(Span, []*record.Tx) error) error {
+func (j *database) visitFinished(ctx context.Context, page []Span, gids [][]string, visit func(Span, []*record.Tx) error) error {
 	found, err := j.GetAll(ctx, slices.Concat(gids...))
 	if err != nil {
 		return err
@@ -77,7 +77,7 @@ func (j *Journal) visitFinished(ctx context.Context, page []Span, gids [][]strin
 }
 
 // GetAll is Get for many transactions. It leaves out the unknown ones.
-func (j *Journal) GetAll(ctx context.Context, gids []string) (map[string]*record.Tx, error) {
+func (j *database) GetAll(ctx context.Context, gids []string) (map[string]*record.Tx, error) {
 	found, aborted := make(map[string]*record.Tx, len(gids)), false
 	for chunk := range slices.Chunk(gids, statementRows) {
 		keys := make([][]byte, len(chunk))

@@ -16,12 +16,12 @@ import (
 var ErrBatchLost = errors.New("the journal has lost an acknowledged batch")
 
 // OnServer reports whether the journal is on a database server and not in a SQLite file.
-func (j *Journal) OnServer() bool { return !j.d.single }
+func (j *database) OnServer() bool { return !j.d.single }
 
 // AppendBatch appends rows and sets the writer's counter to number in the same SQL transaction. Numbers start at 1.
 // If the counter is below acknowledged, the writer's last successful number, it writes nothing and returns ErrBatchLost.
-func (j *Journal) AppendBatch(ctx context.Context, rows []engine.Row, writer, acknowledged, number int64) error {
-	return j.appendWith(ctx, rows, func(ctx context.Context, j *Journal, batch []*engine.Row) error {
+func (j *database) AppendBatch(ctx context.Context, rows []engine.Row, writer, acknowledged, number int64) error {
+	return j.appendWith(ctx, rows, func(ctx context.Context, j *database, batch []*engine.Row) error {
 		return j.inTx(ctx, func(tx *sql.Tx) error {
 			if acknowledged == 0 {
 				if err := j.put(ctx, tx, "lockstep_offset (origin, part, next_offset)", "origin, part", "", [][]any{{-10, writer, 0}}); err != nil {
@@ -43,7 +43,7 @@ func (j *Journal) AppendBatch(ctx context.Context, rows []engine.Row, writer, ac
 }
 
 // Batches returns the counter of each writer.
-func (j *Journal) Batches(ctx context.Context) (map[int64]int64, error) {
+func (j *database) Batches(ctx context.Context) (map[int64]int64, error) {
 	rows, err := j.read.QueryContext(ctx, "SELECT part, next_offset FROM lockstep_offset WHERE origin = -10")
 	if err != nil {
 		return nil, fmt.Errorf("read the batch counters of the journal at %s: %w", j.where, err)
@@ -65,7 +65,7 @@ func ReadBatches(ctx context.Context, url string) (counters map[int64]int64, err
 	if err != nil {
 		return nil, err
 	}
-	j := &Journal{where: a.where}
+	j := &database{where: a.where}
 	if err = j.connect(ctx, a); err == nil {
 		counters, err = j.Batches(ctx)
 	}
@@ -73,7 +73,7 @@ func ReadBatches(ctx context.Context, url string) (counters map[int64]int64, err
 }
 
 // DeleteBatches deletes the counters of the writers whose ids are below the given one.
-func (j *Journal) DeleteBatches(ctx context.Context, below int64) error {
+func (j *database) DeleteBatches(ctx context.Context, below int64) error {
 	_, err := j.write.ExecContext(ctx, j.d.bind("DELETE FROM lockstep_offset WHERE origin = -10 AND part < ?"), below)
 	return err
 }

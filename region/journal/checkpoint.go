@@ -17,7 +17,7 @@ const (
 
 // checkpoints takes SQLite's write-ahead log into the file beside the writers, until ctx ends. By itself SQLite has the writer do it that
 // finds the log too long, which holds up all that is decided and applied for some tenths of a second. What goes wrong here is left to that.
-func (j *Journal) checkpoints(ctx context.Context) {
+func (j *database) checkpoints(ctx context.Context) {
 	tick := time.NewTicker(checkpointEvery)
 	defer tick.Stop()
 	for {
@@ -32,7 +32,7 @@ func (j *Journal) checkpoints(ctx context.Context) {
 
 // checkpoint takes the log into the file while others write. The log begins anew only where nothing is left in it: under constant load
 // something always is, so that a second checkpoint, which has only that to copy, has the writers wait.
-func (j *Journal) checkpoint(ctx context.Context) error {
+func (j *database) checkpoint(ctx context.Context) error {
 	pages, err := passive(ctx, j.read)
 	if err != nil || pages < checkpointRest {
 		return err

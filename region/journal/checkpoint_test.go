@@ -24,7 +24,7 @@ func TestTheLogStaysShortWhileOthersWrite(t *testing.T) {
 		written <- nil
 	}()
 	for writing := true; writing; {
-		if err := j.checkpoint(context.Background()); err != nil {
+		if err := j.all[0].checkpoint(context.Background()); err != nil {
 			t.Fatal(err)
 		}
 		select {

@@ -24,7 +24,7 @@ const (
 
 // Checksums returns a checksum of the rows of each Unix second in which any finished in [from, to), in Unix milliseconds.
 // A server computes them itself, so they cost much less than Sums. Equal rows have different checksums in different kinds of databases.
-func (j *Journal) Checksums(ctx context.Context, from, to int64) (sums map[int64]int64, err error) {
+func (j *database) Checksums(ctx context.Context, from, to int64) (sums map[int64]int64, err error) {
 	if j.d.checksums == "" {
 		sums = map[int64]int64{}
 		err = j.window(ctx, from, to, -1, func(r *engine.Row, p Print) { sums[r.FinishedAt/1000] += 1 + int64(binary.BigEndian.Uint32(p[:])) })
@@ -37,7 +37,7 @@ func (j *Journal) Checksums(ctx context.Context, from, to int64) (sums map[int64
 	return sums, nil
 }
 
-func (j *Journal) serverChecksums(ctx context.Context, from, to int64) (_ map[int64]int64, err error) {
+func (j *database) serverChecksums(ctx context.Context, from, to int64) (_ map[int64]int64, err error) {
 	rows, err := j.read.QueryContext(ctx, j.d.bind("SELECT "+j.d.checksums+" FROM lockstep_journal"+j.d.byFinish+finishedWithin+" GROUP BY 1"), from, to)
 	if err != nil {
 		return nil, err
@@ -55,7 +55,7 @@ func (j *Journal) serverChecksums(ctx context.Context, from, to int64) (_ map[in
 }
 
 // Reach returns the time at which the newest transactions of [from, to) begin, or from if there are fewer than that many.
-func (j *Journal) Reach(ctx context.Context, from, to int64, transactions int) (int64, error) {
+func (j *database) Reach(ctx context.Context, from, to int64, transactions int) (int64, error) {
 	query := "SELECT finished_at FROM lockstep_journal" + j.d.byFinish + finishedWithin + " ORDER BY finished_at DESC LIMIT 1 OFFSET ?"
 	err := j.read.QueryRowContext(ctx, j.d.bind(query), from, to, transactions-1).Scan(&from)
 	if err != nil && !errors.Is(err, sql.ErrNoRows) {
@@ -65,7 +65,7 @@ func (j *Journal) Reach(ctx context.Context, from, to int64, transactions int) (
 }
 
 // TrimmedBefore returns the time just after the newest transaction that has only its outcome left, or 0 if there is none.
-func (j *Journal) TrimmedBefore(ctx context.Context) (before int64, _ error) {
+func (j *database) TrimmedBefore(ctx context.Context) (before int64, _ error) {
 	query := "SELECT finished_at + 1 FROM lockstep_journal" + j.d.byFinish + " WHERE body = 0 AND finished_at IS NOT NULL ORDER BY finished_at DESC LIMIT 1"
 	if err := j.read.QueryRowContext(ctx, query).Scan(&before); err != nil && !errors.Is(err, sql.ErrNoRows) {
 		return 0, fmt.Errorf("find the newest trimmed transaction of the journal at %s: %w", j.where, err)

@@ -41,7 +41,7 @@ func TestEveryColumnChangesTheChecksumOfItsSecond(t *testing.T) {
 		second := row.FinishedAt / 1000
 		for _, change := range changes {
 			before := read()
-			if _, err := j.write.ExecContext(t.Context(), j.d.bind("UPDATE lockstep_journal SET "+change+" WHERE finished_at BETWEEN ? AND ?"), row.FinishedAt, row.FinishedAt+1); err != nil {
+			if _, err := j.all[0].write.ExecContext(t.Context(), j.all[0].d.bind("UPDATE lockstep_journal SET "+change+" WHERE finished_at BETWEEN ? AND ?"), row.FinishedAt, row.FinishedAt+1); err != nil {
 				t.Fatal(err)
 			}
 			after := read()

@@ -21,7 +21,7 @@ const (
 
 // Contradicted is engine.Journal's. A row counts where its chains prove it: one that was changed behind the journal's back contradicts
 // nobody.
-func (j *Journal) Contradicted(ctx context.Context, closed map[txn.Gid][]byte) ([]txn.Gid, error) {
+func (j *database) Contradicted(ctx context.Context, closed map[txn.Gid][]byte) ([]txn.Gid, error) {
 	differ, err := j.differing(ctx, closed)
 	if err != nil {
 		return nil, fmt.Errorf("compare %d records with the journal at %s: %w", len(closed), j.where, err)
@@ -47,7 +47,7 @@ func (j *Journal) Contradicted(ctx context.Context, closed map[txn.Gid][]byte) (
 }
 
 // differing gives those of the gids, sorted, whose decision here has another closed part.
-func (j *Journal) differing(ctx context.Context, closed map[txn.Gid][]byte) (out []txn.Gid, err error) {
+func (j *database) differing(ctx context.Context, closed map[txn.Gid][]byte) (out []txn.Gid, err error) {
 	by := map[int][]txn.Gid{}
 	for gid := range closed {
 		n := slot.Of(string(gid))
@@ -76,7 +76,7 @@ func (j *Journal) differing(ctx context.Context, closed map[txn.Gid][]byte) (out
 	return out, nil
 }
 
-func (j *Journal) differ(ctx context.Context, out []txn.Gid, closed map[txn.Gid][]byte, where string, args ...any) ([]txn.Gid, error) {
+func (j *database) differ(ctx context.Context, out []txn.Gid, closed map[txn.Gid][]byte, where string, args ...any) ([]txn.Gid, error) {
 	rows, err := j.read.QueryContext(ctx, j.d.bind("SELECT gid, closed FROM lockstep_journal WHERE "+where+" AND finish_seq IS NULL"), args...)
 	if err != nil {
 		return nil, err

@@ -34,7 +34,7 @@ var ErrContradicts = errors.New("the chains are not the same")
 // For the own region the caller has closed the slot, and has dropped what waits to be appended. Another process may still append
 // of the epoch: that brings rows back until Cut is repeated. Whoever reads Cuts after its Append and finds none past which it went
 // may be sure that Cut has taken its rows out, or will.
-func (j *Journal) Cut(ctx context.Context, n int, seal slot.Seal) ([]record.Event, error) {
+func (j *database) Cut(ctx context.Context, n int, seal slot.Seal) ([]record.Event, error) {
 	origin := seal.Epoch.Region()
 	switch {
 	case !seal.Forced:
@@ -78,7 +78,7 @@ func (j *Journal) Cut(ctx context.Context, n int, seal slot.Seal) ([]record.Even
 // Bind is Cut for chains of another region that end here exactly at their forced seals: nothing is past them, and what is left to write
 // is that they are bound. It gives those slots, in order; the others, which have more or less or something else, are Cut's. When a region
 // is lost nearly all of its chains are of this kind, and each would cost an SQL transaction of its own. Durable on nil.
-func (j *Journal) Bind(ctx context.Context, origin int, seals map[int]slot.Seal) (bound []int, err error) {
+func (j *database) Bind(ctx context.Context, origin int, seals map[int]slot.Seal) (bound []int, err error) {
 	if origin == int(j.own.Load()) {
 		return nil, fmt.Errorf("bind: origin %d is this region, which has no watermark of its own chains", origin)
 	}
@@ -127,7 +127,7 @@ func (j *Journal) Bind(ctx context.Context, origin int, seals map[int]slot.Seal)
 
 // cut does it in an SQL transaction. m is the chain's watermark, which is locked; nil where the origin is the own region: the
 // row that says that it was cut is the lock then. reason: the chains contradict; then an own chain's SQL transaction is to be undone.
-func (j *Journal) cut(ctx context.Context, tx *sql.Tx, origin, n int, m *Mark, seal *slot.Seal) (taken []record.Event, reason string, err error) {
+func (j *database) cut(ctx context.Context, tx *sql.Tx, origin, n int, m *Mark, seal *slot.Seal) (taken []record.Event, reason string, err error) {
 	head, err := headOf(seal)
 	if err != nil {
 		return nil, err.Error(), nil
@@ -208,13 +208,13 @@ const (
 	cutAgain = "at = new(at)" // one that is there stays
 )
 
-func (j *Journal) putCut(ctx context.Context, tx *sql.Tx, origin, n int, seal *slot.Seal, head record.Head) error {
+func (j *database) putCut(ctx context.Context, tx *sql.Tx, origin, n int, seal *slot.Seal, head record.Head) error {
 	return j.put(ctx, tx, cutTable, cutKey, cutAgain, [][]any{{origin, n, int64(seal.Epoch), int64(seal.Seq), head.Chain[:], time.Now().UnixMilli()}})
 }
 
 // finishedLater finds a transaction that was decided past the seal and finished by an epoch that does not end there. There
 // is none: whoever owns the slot later does not know the decision.
-func (j *Journal) finishedLater(ctx context.Context, tx *sql.Tx, origin, n int, seal *slot.Seal) (string, error) {
+func (j *database) finishedLater(ctx context.Context, tx *sql.Tx, origin, n int, seal *slot.Seal) (string, error) {
 	var gid []byte
 	err := tx.QueryRowContext(ctx, j.d.bind(`SELECT gid FROM lockstep_journal WHERE slot = ? AND decision_seq > ? AND decision_epoch % 100 = ? AND decision_epoch <= ?
 		AND finish_epoch > ? LIMIT 1`), n, int64(seal.Seq), origin, int64(seal.Epoch), int64(seal.Epoch)).Scan(&gid)
@@ -228,7 +228,7 @@ func (j *Journal) finishedLater(ctx context.Context, tx *sql.Tx, origin, n int, 
 }
 
 // takeOut deletes what is past a seal.
-func (j *Journal) takeOut(ctx context.Context, tx *sql.Tx, origin, n int, seal *slot.Seal) error {
+func (j *database) takeOut(ctx context.Context, tx *sql.Tx, origin, n int, seal *slot.Seal) error {
 	if _, err := tx.ExecContext(ctx, j.d.bind("DELETE FROM lockstep_event WHERE origin = ? AND slot = ? AND seq > ? AND epoch <= ?"),
 		origin, n, int64(seal.Seq), int64(seal.Epoch)); err != nil {
 		return err
@@ -274,7 +274,7 @@ func decidedPhase(s *stored) txn.Phase {
 }
 
 // positionsBack takes what is noted of a chain back to a head.
-func (j *Journal) positionsBack(ctx context.Context, tx *sql.Tx, origin, n int, to record.Head) error {
+func (j *database) positionsBack(ctx context.Context, tx *sql.Tx, origin, n int, to record.Head) error {
 	seq := int64(to.Seq)
 	for _, p := range []struct {
 		stmt string
@@ -293,7 +293,7 @@ func (j *Journal) positionsBack(ctx context.Context, tx *sql.Tx, origin, n int, 
 
 // PastCuts gives the forced seals past which the journal has something of an origin's chains, by slot: a process that had not heard of
 // the cut has appended it since. Cut takes it out again.
-func (j *Journal) PastCuts(ctx context.Context, origin int) (map[int]slot.Seal, error) {
+func (j *database) PastCuts(ctx context.Context, origin int) (map[int]slot.Seal, error) {
 	cuts, err := j.Cuts(ctx, origin)
 	if err != nil {
 		return nil, err
@@ -310,7 +310,7 @@ func (j *Journal) PastCuts(ctx context.Context, origin int) (map[int]slot.Seal, 
 	return cuts, nil
 }
 
-func (j *Journal) hasPast(ctx context.Context, origin, n int, seal *slot.Seal) (bool, error) {
+func (j *database) hasPast(ctx context.Context, origin, n int, seal *slot.Seal) (bool, error) {
 	for _, q := range []string{
 		"SELECT 1 FROM lockstep_event WHERE slot = ? AND seq > ? AND origin = ? AND epoch <= ? LIMIT 1",
 		"SELECT 1 FROM lockstep_journal WHERE slot = ? AND decision_seq > ? AND decision_epoch % 100 = ? AND decision_epoch <= ? LIMIT 1",
@@ -326,7 +326,7 @@ func (j *Journal) hasPast(ctx context.Context, origin, n int, seal *slot.Seal) (
 }
 
 // Cuts gives the forced seals to which the chains of an origin were cut in this journal: of each slot the latest.
-func (j *Journal) Cuts(ctx context.Context, origin int) (map[int]slot.Seal, error) {
+func (j *database) Cuts(ctx context.Context, origin int) (map[int]slot.Seal, error) {
 	out, err := j.cutsIn(ctx, j.read, origin)
 	if err != nil {
 		return nil, fmt.Errorf("read the cuts in the journal at %s: %w", j.where, err)
@@ -334,7 +334,7 @@ func (j *Journal) Cuts(ctx context.Context, origin int) (map[int]slot.Seal, erro
 	return out, nil
 }
 
-func (j *Journal) cutsIn(ctx context.Context, q querierRows, origin int) (map[int]slot.Seal, error) {
+func (j *database) cutsIn(ctx context.Context, q querierRows, origin int) (map[int]slot.Seal, error) {
 	rows, err := q.QueryContext(ctx, j.d.bind("SELECT slot, epoch, seq, chain FROM lockstep_cut WHERE origin = ? ORDER BY epoch"), origin)
 	if err != nil {
 		return nil, err

@@ -32,7 +32,7 @@ func Diagnose(ctx context.Context, url string) (results []Diagnosis) {
 			return []Diagnosis{{Check: "tables", Detail: a.where + " will be created at the first start"}}
 		}
 	}
-	j := &Journal{where: a.where}
+	j := &database{where: a.where}
 	defer func() {
 		if err := j.Close(); err != nil {
 			results = append(results, failure("connection", err, "Check the database's log."))
@@ -56,7 +56,7 @@ func Diagnose(ctx context.Context, url string) (results []Diagnosis) {
 	return append(results, tables, j.diagnosePrivileges(ctx))
 }
 
-func (j *Journal) diagnoseVersion(ctx context.Context) Diagnosis {
+func (j *database) diagnoseVersion(ctx context.Context) Diagnosis {
 	query, product, oldestMajor, oldestMinor := "SELECT VERSION()", "MySQL", 8, 4
 	if j.d == postgresDialect {
 		query, product, oldestMajor, oldestMinor = "SHOW server_version", "PostgreSQL", 15, 0
@@ -77,7 +77,7 @@ func (j *Journal) diagnoseVersion(ctx context.Context) Diagnosis {
 }
 
 // DiagnoseStandbys warns if a failover of the database could lose acknowledged rows.
-func (j *Journal) DiagnoseStandbys(ctx context.Context) Diagnosis {
+func (j *database) DiagnoseStandbys(ctx context.Context) Diagnosis {
 	var replicated, synchronous bool
 	var fix string
 	var err error
@@ -111,7 +111,7 @@ func (j *Journal) DiagnoseStandbys(ctx context.Context) Diagnosis {
 
 const grantFix = "Connect to the primary, and grant the user SELECT, INSERT, UPDATE and DELETE on all lockstep_ tables."
 
-func (j *Journal) diagnoseTables(ctx context.Context) Diagnosis {
+func (j *database) diagnoseTables(ctx context.Context) Diagnosis {
 	known, err := migrationsOf(j.d)
 	var version int
 	if err == nil {
@@ -132,10 +132,13 @@ func (j *Journal) diagnoseTables(ctx context.Context) Diagnosis {
 		return Diagnosis{Failed: !mayCreate, Check: "tables", Detail: fmt.Sprintf("%d of %d migrations are applied; the coordinator starts only if its user may apply the rest", version, len(known)),
 			Fix: "Run `lockstep migrate --journal-url URL` as a user who may create tables."}
 	}
+	if err := j.requireNotRetired(ctx); err != nil {
+		return failure("tables", err, "See docs/scaling.md.")
+	}
 	return Diagnosis{Check: "tables", Detail: "up to date"}
 }
 
-func (j *Journal) diagnosePrivileges(ctx context.Context) Diagnosis {
+func (j *database) diagnosePrivileges(ctx context.Context) Diagnosis {
 	if err := j.probe(ctx); err != nil {
 		return failure("privileges", err, grantFix)
 	}
@@ -148,7 +151,7 @@ func (j *Journal) diagnosePrivileges(ctx context.Context) Diagnosis {
 }
 
 // probeTable runs statements that need the four data privileges but match no row. The table must have a column named origin.
-func (j *Journal) probeTable(ctx context.Context, table string) error {
+func (j *database) probeTable(ctx context.Context, table string) error {
 	for _, statement := range []string{"INSERT INTO %[1]s SELECT * FROM %[1]s", "UPDATE %s SET origin = origin", "DELETE FROM %s"} {
 		if _, err := j.write.ExecContext(ctx, fmt.Sprintf(statement, table)+" WHERE 1 = 0"); err != nil {
 			return fmt.Errorf("table %s: %w", table, err)

@@ -22,9 +22,9 @@ type dialect struct {
 	// numbered: parameters are $1, $2 …, not ?.
 	numbered bool
 	// insert writes the rows, distinct by gid, in one SQL transaction.
-	insert func(ctx context.Context, j *Journal, rows []*engine.Row) error
+	insert func(ctx context.Context, j *database, rows []*engine.Row) error
 	// insertIn writes such rows in an SQL transaction that is under way.
-	insertIn func(ctx context.Context, j *Journal, tx *sql.Tx, rows []*engine.Row) error
+	insertIn func(ctx context.Context, j *database, tx *sql.Tx, rows []*engine.Row) error
 	// single: statements of many rows are slower than many of one; and the database has one writer, so that nothing is locked.
 	single bool
 	// transient says that another writer's work stopped this one, and that it may be repeated.
@@ -36,7 +36,7 @@ type dialect struct {
 	// deleteRows takes body, a time and a limit: whole rows of that body finished before the time, the oldest first.
 	deleteRows string
 	// empty drops the bodies of the rows that where selects, and sets progress to the expression summary.
-	empty func(ctx context.Context, j *Journal, summary, where string, args []any) (int64, error)
+	empty func(ctx context.Context, j *database, summary, where string, args []any) (int64, error)
 	// checksums selects a Unix second and the checksum of its rows. It is empty if the database has no hash function.
 	checksums string
 	// byFinish follows the table's name in a query that shall use the index on finished_at.
@@ -52,7 +52,7 @@ type dialect struct {
 }
 
 // emptyInPlace is dialect.empty for the servers.
-func emptyInPlace(ctx context.Context, j *Journal, summary, where string, args []any) (int64, error) {
+func emptyInPlace(ctx context.Context, j *database, summary, where string, args []any) (int64, error) {
 	return affected(j.write.ExecContext(ctx, j.d.bind("UPDATE lockstep_journal SET body = 0, closed = NULL, progress = "+summary+" WHERE "+where), args...))
 }
 
@@ -125,10 +125,28 @@ func migrationsOf(d *dialect) ([]migration, error) {
 	return out, nil
 }
 
-const selectVersion = "SELECT coalesce(max(version), 0) FROM lockstep_journal_version"
+// These rows of lockstep_journal_version are not migrations. Every release that does not know them refuses the database as too new.
+const (
+	versionSpread  = 1_000_001
+	versionRetired = 1_000_002
+)
+
+var selectVersion = fmt.Sprintf("SELECT coalesce(max(version), 0) FROM lockstep_journal_version WHERE version NOT IN (%d, %d)", versionSpread, versionRetired)
+
+func (j *database) hasVersion(ctx context.Context, version int) (bool, error) {
+	var rows int
+	if err := j.read.QueryRowContext(ctx, j.d.bind("SELECT count(*) FROM lockstep_journal_version WHERE version = ?"), version).Scan(&rows); err != nil {
+		return false, fmt.Errorf("journal at %s: read its version: %w", j.where, err)
+	}
+	return rows > 0, nil
+}
+
+func (j *database) markVersion(ctx context.Context, tx *sql.Tx, version int) error {
+	return j.put(ctx, tx, "lockstep_journal_version (version, applied_at)", "version", "", [][]any{{version, time.Now().UnixMilli()}})
+}
 
 // migrate brings the tables to the version that this program knows. Where they are there already, it only reads.
-func (j *Journal) migrate(ctx context.Context) error {
+func (j *database) migrate(ctx context.Context) error {
 	list, err := migrationsOf(j.d)
 	if err != nil {
 		return err
@@ -178,6 +196,6 @@ func (j *Journal) migrate(ctx context.Context) error {
 	return fmt.Errorf("journal at %s: make its tables: %w", j.where, err)
 }
 
-func (j *Journal) tooNew(have, known int) error {
+func (j *database) tooNew(have, known int) error {
 	return format.Format{Title: "the journal", Version: known}.Check(j.where, have)
 }

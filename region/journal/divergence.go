@@ -43,7 +43,7 @@ func (j *Journal) Divergences(ctx context.Context, limit int) ([]Divergence, err
 
 // DivergencesBefore lists at most limit with ids below before (0: all ids), newest first: those that nobody has settled, or, where
 // settled is set, all. The last one's id is the next page's before.
-func (j *Journal) DivergencesBefore(ctx context.Context, before int64, settled bool, limit int) ([]Divergence, error) {
+func (j *database) DivergencesBefore(ctx context.Context, before int64, settled bool, limit int) ([]Divergence, error) {
 	if before == 0 {
 		before = math.MaxInt64
 	}
@@ -51,7 +51,7 @@ func (j *Journal) DivergencesBefore(ctx context.Context, before int64, settled b
 	if !settled {
 		where += "AND settled_at = 0 "
 	}
-	out, err := j.divergences(ctx, j.read, where+"ORDER BY id DESC LIMIT ?", before, limit)
+	out, err := j.divergences(ctx, j.read, where+"ORDER BY id DESC LIMIT ?", j.localID(before-1)+1, limit)
 	if err != nil {
 		return nil, fmt.Errorf("read the divergences in the journal at %s: %w", j.where, err)
 	}
@@ -59,7 +59,7 @@ func (j *Journal) DivergencesBefore(ctx context.Context, before int64, settled b
 }
 
 // Diverged lists all divergences of the chain of (origin, n), the settled ones too, by number and epoch.
-func (j *Journal) Diverged(ctx context.Context, origin, n int) ([]Divergence, error) {
+func (j *database) Diverged(ctx context.Context, origin, n int) ([]Divergence, error) {
 	out, err := j.divergences(ctx, j.read, "WHERE origin = ? AND slot = ? ORDER BY seq, epoch, id", origin, n)
 	if err != nil {
 		return nil, fmt.Errorf("read the divergences of slot %d, origin %d, in the journal at %s: %w", n, origin, j.where, err)
@@ -75,18 +75,18 @@ const SettleBytesMax = reasonMax
 
 // SettleDivergence notes who settled a divergence and how; it is no longer listed by default. Of two the first stays.
 // Durable on nil. The text has 1 to SettleBytesMax bytes.
-func (j *Journal) SettleDivergence(ctx context.Context, id int64, text string) error {
+func (j *database) SettleDivergence(ctx context.Context, id int64, text string) error {
 	if text == "" || len(text) > reasonMax {
 		return fmt.Errorf("settle divergence %d: the text has %d bytes, not 1 to %d", id, len(text), reasonMax)
 	}
 	settle := func(tx *sql.Tx) error {
 		n, err := affected(tx.ExecContext(ctx, j.d.bind("UPDATE lockstep_divergence SET settled = ?, settled_at = ? WHERE id = ? AND settled_at = 0"),
-			text, time.Now().UnixMilli(), id))
+			text, time.Now().UnixMilli(), j.localID(id)))
 		if err != nil || n > 0 {
 			return err
 		}
 		var there int
-		if err := tx.QueryRowContext(ctx, j.d.bind("SELECT count(*) FROM lockstep_divergence WHERE id = ?"), id).Scan(&there); err != nil {
+		if err := tx.QueryRowContext(ctx, j.d.bind("SELECT count(*) FROM lockstep_divergence WHERE id = ?"), j.localID(id)).Scan(&there); err != nil {
 			return err
 		}
 		if there == 0 {
@@ -101,7 +101,7 @@ func (j *Journal) SettleDivergence(ctx context.Context, id int64, text string) e
 	return nil
 }
 
-func (j *Journal) divergences(ctx context.Context, q querierRows, where string, args ...any) ([]Divergence, error) {
+func (j *database) divergences(ctx context.Context, q querierRows, where string, args ...any) ([]Divergence, error) {
 	rows, err := q.QueryContext(ctx, j.d.bind(selectDivergence+where), args...)
 	if err != nil {
 		return nil, err
@@ -116,6 +116,7 @@ func (j *Journal) divergences(ctx context.Context, q querierRows, where string, 
 			return nil, err
 		}
 		d.Seq, d.Epoch, d.Gid, d.Sealed = uint64(seq), uint64(epoch), txn.Gid(gid), slot.Epoch(sealed)
+		d.ID = j.globalID(d.ID)
 		d.name()
 		out = append(out, d)
 	}
@@ -133,7 +134,7 @@ func (d *Divergence) name() {
 }
 
 // park writes divergences.
-func (j *Journal) park(ctx context.Context, tx *sql.Tx, list []Divergence) error {
+func (j *database) park(ctx context.Context, tx *sql.Tx, list []Divergence) error {
 	rows := make([][]any, len(list))
 	for i, d := range list {
 		d.name()
@@ -145,7 +146,7 @@ func (j *Journal) park(ctx context.Context, tx *sql.Tx, list []Divergence) error
 
 // parkPast writes events that are past a forced seal, each once however often it comes: the caller holds the lock of the
 // chain.
-func (j *Journal) parkPast(ctx context.Context, tx *sql.Tx, origin, n int, why string, seal *slot.Seal, events []record.Event) error {
+func (j *database) parkPast(ctx context.Context, tx *sql.Tx, origin, n int, why string, seal *slot.Seal, events []record.Event) error {
 	if len(events) == 0 {
 		return nil
 	}
@@ -181,7 +182,7 @@ func (j *Journal) parkPast(ctx context.Context, tx *sql.Tx, origin, n int, why s
 }
 
 // pastEvents reads back what is past a forced seal, by number and epoch.
-func (j *Journal) pastEvents(ctx context.Context, origin, n int, seal *slot.Seal) ([]record.Event, error) {
+func (j *database) pastEvents(ctx context.Context, origin, n int, seal *slot.Seal) ([]record.Event, error) {
 	list, err := j.divergences(ctx, j.read, "WHERE origin = ? AND slot = ? AND seal = ? ORDER BY seq, epoch, id", origin, n, int64(seal.Epoch))
 	if err != nil {
 		return nil, err

@@ -9,18 +9,13 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
-// OnAppend tells f of everything that Append and AppendEvents of this Journal have made durable, in their goroutines; f
-// must not wait, and keeps no reference to the slices. What other processes append is not told. One f at a time.
-func (j *Journal) OnAppend(f func(rows []engine.Row, events []record.Event)) { j.appended.Store(&f) }
-
 // AppendEvents is engine.Journal's.
-func (j *Journal) AppendEvents(ctx context.Context, events []record.Event) error {
+func (j *database) AppendEvents(ctx context.Context, events []record.Event) error {
 	for i := range events {
 		if e := &events[i]; e.Kind != record.KindCarry && e.Kind != record.KindSeal {
 			return fmt.Errorf("event %d of slot %d: a %s has its place in the transaction's row", e.Head.Seq, e.Slot, e.Kind)
@@ -32,14 +27,11 @@ func (j *Journal) AppendEvents(ctx context.Context, events []record.Event) error
 	if err != nil {
 		return fmt.Errorf("append %d events to the journal at %s: %w", len(events), j.where, err)
 	}
-	if f := j.appended.Load(); f != nil {
-		(*f)(nil, events)
-	}
 	return nil
 }
 
 // putEvents stores carries and seals; one that is there already stays as it is.
-func (j *Journal) putEvents(ctx context.Context, tx *sql.Tx, events []record.Event) error {
+func (j *database) putEvents(ctx context.Context, tx *sql.Tx, events []record.Event) error {
 	rows := make([][]any, len(events))
 	for i := range events {
 		e := &events[i]
@@ -50,7 +42,7 @@ func (j *Journal) putEvents(ctx context.Context, tx *sql.Tx, events []record.Eve
 
 // put inserts rows into a table. Where the key is there already, update says what to do, in terms of new(column); empty:
 // nothing.
-func (j *Journal) put(ctx context.Context, q querier, table, key, update string, rows [][]any) error {
+func (j *database) put(ctx context.Context, q querier, table, key, update string, rows [][]any) error {
 	most := 500
 	if j.d.single {
 		most = 1
@@ -72,7 +64,7 @@ func (j *Journal) put(ctx context.Context, q querier, table, key, update string,
 }
 
 // putEach is put for a database to which a statement costs more to read than a row to write.
-func (j *Journal) putEach(ctx context.Context, tx *sql.Tx, stmt string, rows [][]any) error {
+func (j *database) putEach(ctx context.Context, tx *sql.Tx, stmt string, rows [][]any) error {
 	quiet := context.WithoutCancel(ctx) // as sqliteRows
 	one, err := tx.PrepareContext(quiet, j.d.bind(stmt))
 	if err != nil {
@@ -93,7 +85,7 @@ func (j *Journal) putEach(ctx context.Context, tx *sql.Tx, stmt string, rows [][
 var newValue = regexp.MustCompile(`new\((\w+)\)`)
 
 // conflict gives what follows an INSERT. MySQL assigns from left to right.
-func (j *Journal) conflict(key, update string) string {
+func (j *database) conflict(key, update string) string {
 	if j.d.name == "mysql" {
 		if update == "" {
 			first, _, _ := strings.Cut(key, ",")
@@ -131,7 +123,7 @@ const selectChain = `SELECT decision_seq AS seq, 1 AS kind, decision_epoch, deci
 // the first that is not here, and after limit. ErrTrimmed: the next one's body is no longer kept.
 //
 // It sees what was acknowledged before it was called.
-func (j *Journal) EventsAfter(ctx context.Context, origin, n int, after uint64, limit int) ([]record.Event, error) {
+func (j *database) EventsAfter(ctx context.Context, origin, n int, after uint64, limit int) ([]record.Event, error) {
 	out, trimmed, err := j.chain(ctx, origin, n, after, after+uint64(limit))
 	if err != nil {
 		return nil, fmt.Errorf("read events of slot %d in the journal at %s: %w", n, j.where, err)
@@ -140,11 +132,11 @@ func (j *Journal) EventsAfter(ctx context.Context, origin, n int, after uint64, 
 }
 
 // chain reads what there is of a chain from after+1 to last, in order.
-func (j *Journal) chain(ctx context.Context, origin, n int, after, last uint64) (out []record.Event, trimmed []bool, err error) {
+func (j *database) chain(ctx context.Context, origin, n int, after, last uint64) (out []record.Event, trimmed []bool, err error) {
 	return j.chainIn(ctx, j.read, origin, n, after, last)
 }
 
-func (j *Journal) chainIn(ctx context.Context, q querierRows, origin, n int, after, last uint64) (out []record.Event, trimmed []bool, err error) {
+func (j *database) chainIn(ctx context.Context, q querierRows, origin, n int, after, last uint64) (out []record.Event, trimmed []bool, err error) {
 	at := []any{n, int64(after), int64(last), origin}
 	var rows *sql.Rows
 	if j.readChain != nil && q == j.read {
@@ -183,7 +175,7 @@ func (j *Journal) Reached(ctx context.Context, n int, seal *slot.Seal) (bool, er
 
 // Carried gives the live records that left slot n with an epoch, as they were: of each transaction the latest, and none
 // that is finished here. It is the whole only where Reached says so of the epoch's seal.
-func (j *Journal) Carried(ctx context.Context, n int, epoch slot.Epoch) ([][]byte, error) {
+func (j *database) Carried(ctx context.Context, n int, epoch slot.Epoch) ([][]byte, error) {
 	out, err := func() ([][]byte, error) {
 		rows, err := j.read.QueryContext(ctx, j.d.bind(`SELECT e.gid, e.body FROM lockstep_event e WHERE e.origin = ? AND e.slot = ? AND e.epoch = ? AND e.kind = 3
 			AND NOT EXISTS (SELECT 1 FROM lockstep_journal t WHERE t.gid = e.gid AND t.finish_seq IS NOT NULL) ORDER BY e.seq`),

@@ -14,7 +14,7 @@ import (
 type Finish struct{ Epoch, Seq uint64 }
 
 // Finishes returns the finish events of the given transactions. Unknown and unfinished transactions are left out.
-func (j *Journal) Finishes(ctx context.Context, gids []string) (map[string]Finish, error) {
+func (j *database) Finishes(ctx context.Context, gids []string) (map[string]Finish, error) {
 	out := make(map[string]Finish, len(gids))
 	for chunk := range slices.Chunk(gids, statementRows) {
 		if err := j.readFinishes(ctx, chunk, out); err != nil {
@@ -24,7 +24,7 @@ func (j *Journal) Finishes(ctx context.Context, gids []string) (map[string]Finis
 	return out, nil
 }
 
-func (j *Journal) readFinishes(ctx context.Context, gids []string, out map[string]Finish) (err error) {
+func (j *database) readFinishes(ctx context.Context, gids []string, out map[string]Finish) (err error) {
 	args := make([]any, len(gids))
 	for i, gid := range gids {
 		args[i] = []byte(gid)

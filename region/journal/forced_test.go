@@ -104,10 +104,10 @@ func applied(t testing.TB, a *Applier, b Batch) Result {
 
 // frozenAsked forgets when seals were asked for, so that a test need not wait to ask again.
 func (a *Applier) frozenAsked() {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	for n := range a.seals {
-		a.seals[n].asked = a.seals[n].asked.Add(-askAgain)
+	a.parts[0].mu.Lock()
+	defer a.parts[0].mu.Unlock()
+	for n := range a.parts[0].seals {
+		a.parts[0].seals[n].asked = a.parts[0].seals[n].asked.Add(-askAgain)
 	}
 }
 

@@ -38,7 +38,7 @@ func TestRowOfNewerFormatIsNeitherSkippedNorRepaired(t *testing.T) {
 
 func TestNegativeSchemaVersionIsRefused(t *testing.T) {
 	onEach(t, func(t *testing.T, url string) {
-		if _, err := open(t, url).write.ExecContext(t.Context(), "UPDATE lockstep_journal_version SET version = -version"); err != nil {
+		if _, err := open(t, url).all[0].write.ExecContext(t.Context(), "UPDATE lockstep_journal_version SET version = -version"); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := Open(t.Context(), url); !errors.Is(err, format.ErrMarker) {

@@ -29,7 +29,7 @@ var ErrOwnChain = errors.New("the origin is the journal's own region")
 // and may be repeated. Durable on nil.
 //
 // ErrOwnChain where an Applier of this Journal says that the origin is its own.
-func (j *Journal) Freeze(ctx context.Context, origin int, at []Frozen) ([]Mark, error) {
+func (j *database) Freeze(ctx context.Context, origin int, at []Frozen) ([]Mark, error) {
 	epochs := map[int]uint64{}
 	var slots []int
 	for _, f := range at {
@@ -84,7 +84,7 @@ func (m *Mark) values(now int64) []any {
 // lockMarks reads watermarks of slots, which are in order, makes those that are missing, and keeps others from moving
 // them until the SQL transaction ends. That a chain is frozen or bounded is in the very row that is locked: on PostgreSQL
 // a statement that has waited for a row sees the row as it is now, and everything else as it was when the statement began.
-func (j *Journal) lockMarks(ctx context.Context, tx *sql.Tx, origin int, slots []int) (map[int]*Mark, error) {
+func (j *database) lockMarks(ctx context.Context, tx *sql.Tx, origin int, slots []int) (map[int]*Mark, error) {
 	out := map[int]*Mark{}
 	if len(slots) == 0 {
 		return out, nil
@@ -247,14 +247,14 @@ type boundTo struct {
 	epoch slot.Epoch
 }
 
-func (a *Applier) isBound(n int, epoch slot.Epoch) bool {
+func (a *databaseApplier) isBound(n int, epoch slot.Epoch) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.bound[boundTo{n, epoch}]
 }
 
 // ForcedSeal gives the latest forced seal of a chain that the Applier has heard of; nil where it knows none. It asks nobody.
-func (a *Applier) ForcedSeal(origin, n int) *slot.Seal {
+func (a *databaseApplier) ForcedSeal(origin, n int) *slot.Seal {
 	var out *slot.Seal
 	for _, s := range a.sealsOf(n) {
 		if s.Forced && s.Epoch.Region() == origin && (out == nil || s.Epoch > out.Epoch) {
@@ -265,7 +265,7 @@ func (a *Applier) ForcedSeal(origin, n int) *slot.Seal {
 }
 
 // ForgetBounds makes later batches check each forced seal again. Call it when the journal has lost commits, which may include a truncation.
-func (a *Applier) ForgetBounds() {
+func (a *databaseApplier) ForgetBounds() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	clear(a.bound)

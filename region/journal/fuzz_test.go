@@ -19,7 +19,8 @@ func FuzzCursor(f *testing.F) {
 		f.Add(s)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
-		below, err := parseCursor(text)
+		positions, err := parseCursor(text, 1)
+		below := append(positions, 0)[0]
 		var te *txn.Error
 		switch {
 		case err != nil:
@@ -29,7 +30,7 @@ func FuzzCursor(f *testing.F) {
 		case below < 0 || text == "" && below != math.MaxInt64:
 			t.Errorf("%q begins below %d", text, below)
 		case text != "":
-			if again, err := parseCursor(strconv.FormatInt(below, 10)); err != nil || again != below {
+			if again, err := parseCursor(strconv.FormatInt(below, 10), 1); err != nil || again[0] != below {
 				t.Errorf("%q was read as %d, then as %d (%v)", text, below, again, err)
 			}
 		}

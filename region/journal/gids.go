@@ -17,7 +17,7 @@ const (
 )
 
 // Gids implements engine.Journal. It sees at least the rows that were acknowledged before the call.
-func (j *Journal) Gids(ctx context.Context, each func(txn.Gid)) error {
+func (j *database) Gids(ctx context.Context, each func(txn.Gid)) error {
 	return j.gidPages(ctx, func(after gidPosition) (string, []any) { return "id > ? ORDER BY id", []any{after.id} }, func(page []txn.Gid) {
 		for _, gid := range page {
 			each(gid)
@@ -26,7 +26,7 @@ func (j *Journal) Gids(ctx context.Context, each func(txn.Gid)) error {
 }
 
 // SlotGids reads the gids of slot n in pages. It holds no connection while page runs.
-func (j *Journal) SlotGids(ctx context.Context, n int, page func([]txn.Gid)) error {
+func (j *database) SlotGids(ctx context.Context, n int, page func([]txn.Gid)) error {
 	return j.gidPages(ctx, func(after gidPosition) (string, []any) {
 		// Each region numbers its own decisions, so the id breaks ties.
 		return "slot = ? AND decision_seq >= ? AND (decision_seq > ? OR id > ?) ORDER BY decision_seq, id", []any{n, after.seq, after.seq, after.id}
@@ -34,7 +34,7 @@ func (j *Journal) SlotGids(ctx context.Context, n int, page func([]txn.Gid)) err
 }
 
 // SlotExceeds reports whether slot n has more than some rows. It reads at most one more index entry than that.
-func (j *Journal) SlotExceeds(ctx context.Context, n, rows int) (bool, error) {
+func (j *database) SlotExceeds(ctx context.Context, n, rows int) (bool, error) {
 	ctx, cancel := context.WithTimeout(ctx, gidPageTimeout)
 	defer cancel()
 	var seq int64
@@ -47,7 +47,7 @@ func (j *Journal) SlotExceeds(ctx context.Context, n, rows int) (bool, error) {
 
 type gidPosition struct{ seq, id int64 }
 
-func (j *Journal) gidPages(ctx context.Context, where func(gidPosition) (string, []any), page func([]txn.Gid)) error {
+func (j *database) gidPages(ctx context.Context, where func(gidPosition) (string, []any), page func([]txn.Gid)) error {
 	position := gidPosition{math.MinInt64, math.MinInt64}
 	for {
 		clause, args := where(position)
@@ -61,7 +61,7 @@ func (j *Journal) gidPages(ctx context.Context, where func(gidPosition) (string,
 	}
 }
 
-func (j *Journal) gidPage(ctx context.Context, clause string, args []any, last *gidPosition) ([]txn.Gid, error) {
+func (j *database) gidPage(ctx context.Context, clause string, args []any, last *gidPosition) ([]txn.Gid, error) {
 	ctx, cancel := context.WithTimeout(ctx, gidPageTimeout)
 	defer cancel()
 	rows, err := j.read.QueryContext(ctx, j.d.bind(fmt.Sprintf("SELECT decision_seq, id, gid FROM lockstep_journal WHERE %s LIMIT %d", clause, gidsPerPage)), args...)

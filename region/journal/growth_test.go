@@ -56,7 +56,7 @@ func TestTrimRemovesCarriesAndSettledDivergence(t *testing.T) {
 			check(err)
 			var got [4]int
 			for i, from := range []string{"event WHERE length(body) > 0", "event", "journal", "divergence"} {
-				check(j.read.QueryRowContext(ctx, "SELECT count(*) FROM lockstep_"+from).Scan(&got[i]))
+				check(j.all[0].read.QueryRowContext(ctx, "SELECT count(*) FROM lockstep_"+from).Scan(&got[i]))
 			}
 			if got != want {
 				t.Errorf("payloads, events, rows, divergence: %v, want %v", got, want)
@@ -68,7 +68,7 @@ func TestTrimRemovesCarriesAndSettledDivergence(t *testing.T) {
 		trimAndWant(future, future, [4]int{1, 2, 0, 0}) // the transaction is live
 
 		mustAppend(t, j, row)
-		check(j.put(ctx, j.write, "lockstep_divergence (origin, slot, seq, at, reason, event, gid, settled, settled_at)", "id", "", [][]any{
+		check(j.all[0].put(ctx, j.all[0].write, "lockstep_divergence (origin, slot, seq, at, reason, event, gid, settled, settled_at)", "id", "", [][]any{
 			{2, 1, 1, 1, "", []byte("x"), []byte("open"), "", 0},
 			{2, 1, 2, 1, "", []byte("x"), []byte("settled"), "ok", 1},
 			{2, 1, 3, 1, "", []byte("x"), []byte(row.Gid), "ok", 1},

@@ -1,7 +1,7 @@
 // Package journal keeps a region's SQL record of every decided and finished transaction: engine.Journal on SQLite
 // (beside an embedded etcd), PostgreSQL and MariaDB or MySQL (shared by the region's coordinators).
 //
-// The law it keeps: what Append acknowledged is durable, a finish is never undone, and a batch is there as a whole or
+// The law it keeps: what Append acknowledged is durable, a finish is never undone, and a batch is in each database as a whole or
 // not at all. It has one row per transaction, unique by gid; the row's ascending id is the order of listings. gids are
 // compared byte by byte on every server.
 //
@@ -30,11 +30,15 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
 	"github.com/lockstep-tx/lockstep/region/batching"
 	"github.com/lockstep-tx/lockstep/region/slot"
-	"github.com/lockstep-tx/lockstep/region/sqlconn"
 )
 
-// Journal is an engine.Journal in an SQL database. Make one with Open. Safe for concurrent use.
-type Journal struct {
+// database is one of a Journal's SQL databases. Its exported methods are the Journal's, for its own slots.
+type database struct {
+	// index is its position among count databases.
+	index, count int
+	address      *address
+	gate         gate
+
 	where string
 	d     *dialect
 	// write and read are one pool on a server. On SQLite write has one connection, so that writers of this process
@@ -47,11 +51,10 @@ type Journal struct {
 	// sortUntil is the time (unix ms) until which Append goes through its rows by gid.
 	sortUntil atomic.Int64
 	// own is the index of the journal's region, as an Applier was told; 0 before.
-	own      atomic.Int64
-	appended atomic.Pointer[func([]engine.Row, []record.Event)]
-	polled   polledTables
-	work     work
-	lookups  atomic.Uint64 // gids that selectByGid was asked for
+	own     atomic.Int64
+	polled  polledTables
+	work    work
+	lookups atomic.Uint64 // gids that selectByGid was asked for
 	// gets merges concurrent calls of Get.
 	gets batching.Merger[*stored]
 }
@@ -77,44 +80,31 @@ func Open(ctx context.Context, url string) (*Journal, error) { return OpenFollow
 
 // OpenFollowing is Open for a URL that was read from urlFile. New connections use the file's current credentials.
 func OpenFollowing(ctx context.Context, url, urlFile string) (*Journal, error) {
-	a, err := parseAddress(url)
-	if err != nil {
-		return nil, err
-	}
-	a.urlFile = urlFile
-	if a.mysql != nil && urlFile != "" {
-		if err := sqlconn.FollowMySQLURLFile(a.mysql, url, urlFile); err != nil {
-			return nil, err
-		}
-	}
-	j := &Journal{where: a.where}
-	j.gets.Fetch, j.gets.Timeout = j.storedByGid, lookupTimeout
-	err = j.connect(ctx, a)
-	if err == nil {
-		err = j.migrate(ctx)
-	}
-	if err == nil {
-		err = j.probe(ctx)
-	}
-	if err == nil && a.file != "" {
-		if err = j.prepareSQLite(ctx); err != nil {
-			err = fmt.Errorf("journal at %s: %w", j.where, err)
-		}
-	}
-	if err != nil {
-		_ = j.Close()
-		return nil, err
-	}
-	if a.file != "" {
-		bctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
-		var background sync.WaitGroup
-		background.Go(func() { j.checkpoints(bctx) })
-		j.idle = func() { cancel(); background.Wait() }
-	}
-	return j, nil
+	return OpenAll(ctx, []string{url}, []string{urlFile})
 }
 
-func (j *Journal) connect(ctx context.Context, a *address) error {
+// prepare makes a connected database ready for use.
+func (j *database) prepare(ctx context.Context) error {
+	if err := j.migrate(ctx); err != nil {
+		return err
+	}
+	if err := j.requireNotRetired(ctx); err != nil {
+		return err
+	}
+	if err := j.probe(ctx); err != nil || j.OnServer() {
+		return err
+	}
+	if err := j.prepareSQLite(ctx); err != nil {
+		return fmt.Errorf("journal at %s: %w", j.where, err)
+	}
+	bctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	var background sync.WaitGroup
+	background.Go(func() { j.checkpoints(bctx) })
+	j.idle = func() { cancel(); background.Wait() }
+	return nil
+}
+
+func (j *database) connect(ctx context.Context, a *address) error {
 	switch {
 	case a.postgres != nil:
 		return j.openPostgres(ctx, a)
@@ -125,7 +115,7 @@ func (j *Journal) connect(ctx context.Context, a *address) error {
 }
 
 // Close ends all connections. On SQLite it takes the write-ahead log into the file.
-func (j *Journal) Close() error {
+func (j *database) Close() error {
 	if j.idle != nil {
 		j.idle()
 	}
@@ -146,7 +136,7 @@ func (j *Journal) Close() error {
 }
 
 // probe finds missing rights now and not at the first transaction: statements that touch no row still need theirs.
-func (j *Journal) probe(ctx context.Context) error {
+func (j *database) probe(ctx context.Context) error {
 	for _, p := range []struct{ right, stmt string }{
 		{"read", "SELECT count(*) FROM lockstep_journal WHERE id = -1"},
 		{"insert into", "INSERT INTO lockstep_journal (" + columns + ") SELECT " + columns + " FROM lockstep_journal WHERE id = -1"},
@@ -169,11 +159,11 @@ var columnNames = strings.Split(columns, ", ")[1:]
 
 // Append is engine.Journal's. Deadlocks and serialization errors are retried, since it is idempotent: eight times,
 // after 2 ms, 4 ms, 8 ms … 250 ms, each ±50 %.
-func (j *Journal) Append(ctx context.Context, rows []engine.Row) error {
+func (j *database) Append(ctx context.Context, rows []engine.Row) error {
 	return j.appendWith(ctx, rows, j.d.insert)
 }
 
-func (j *Journal) appendWith(ctx context.Context, rows []engine.Row, insert func(context.Context, *Journal, []*engine.Row) error) error {
+func (j *database) appendWith(ctx context.Context, rows []engine.Row, insert func(context.Context, *database, []*engine.Row) error) error {
 	batch, err := distinct(rows)
 	if err != nil || len(batch) == 0 {
 		return err
@@ -194,9 +184,6 @@ func (j *Journal) appendWith(ctx context.Context, rows []engine.Row, insert func
 	j.work.appends.Note(err)
 	if err != nil {
 		return fmt.Errorf("append %d rows to the journal at %s: %w", len(rows), j.where, err)
-	}
-	if f := j.appended.Load(); f != nil {
-		(*f)(rows, nil)
 	}
 	return nil
 }
@@ -258,7 +245,7 @@ func chainOf(h *record.Head) []byte {
 const attemptsMax = 9
 
 // retry repeats work that another writer's work stopped.
-func (j *Journal) retry(ctx context.Context, work func(attempt int) error) error {
+func (j *database) retry(ctx context.Context, work func(attempt int) error) error {
 	for attempt := 0; ; attempt++ {
 		err := work(attempt)
 		if err != nil && ctx.Err() != nil {
@@ -321,7 +308,7 @@ func (s *stored) tx() (*record.Tx, error) {
 }
 
 // Get is engine.Journal's. Bytes that are no transaction are an error that names the gid and is record.ErrCorrupt.
-func (j *Journal) Get(ctx context.Context, gid txn.Gid) (*record.Tx, error) {
+func (j *database) Get(ctx context.Context, gid txn.Gid) (*record.Tx, error) {
 	s, err := j.lookUp(ctx, gid)
 	if errors.Is(err, sql.ErrNoRows) {
 		return nil, nil
@@ -354,7 +341,7 @@ const keepUnread = " AND NOT EXISTS (SELECT 1 FROM lockstep_ack a WHERE a.slot =
 // goes in small SQL transactions: on an error the count says what was done before. Coordinators may trim at once.
 //
 // The space of what was trimmed is used again for new rows; SQLite's file does not shrink.
-func (j *Journal) Trim(ctx context.Context, bodies, rows int64, limit int) (int, error) {
+func (j *database) Trim(ctx context.Context, bodies, rows int64, limit int) (int, error) {
 	drop := func(body, limit int) (int, error) {
 		return j.trim(ctx, limit, func(chunk int) (int64, error) {
 			return affected(j.write.ExecContext(ctx, j.d.deleteRows, body, rows, chunk))
@@ -381,7 +368,7 @@ func (j *Journal) Trim(ctx context.Context, bodies, rows int64, limit int) (int,
 }
 
 // trim repeats work, which touches at most chunk rows, until none is left or limit is reached.
-func (j *Journal) trim(ctx context.Context, limit int, work func(chunk int) (int64, error)) (int, error) {
+func (j *database) trim(ctx context.Context, limit int, work func(chunk int) (int64, error)) (int, error) {
 	done := 0
 	for done < limit {
 		chunk := min(trimChunk, limit-done)

@@ -219,7 +219,7 @@ func TestSpaceOfTrimmedBodiesIsUsedAgain(t *testing.T) {
 	t.Parallel()
 	j := open(t, databases["sqlite"](t))
 	pages := func(pragma string) (n int) {
-		if err := j.write.QueryRow("PRAGMA " + pragma).Scan(&n); err != nil {
+		if err := j.all[0].write.QueryRow("PRAGMA " + pragma).Scan(&n); err != nil {
 			t.Fatal(err)
 		}
 		return n
@@ -325,15 +325,15 @@ func TestUndecodableRowIsAnErrorThatNamesIt(t *testing.T) {
 			"UPDATE lockstep_journal SET progress = ? WHERE gid = ?",
 			"UPDATE lockstep_journal SET finish_chain = ? WHERE gid = ?",
 		} {
-			if _, err := j.write.Exec(j.d.bind(stmt), []byte{0xff, 0xff}, []byte(rows[i].Gid)); err != nil {
+			if _, err := j.all[0].write.Exec(j.all[0].d.bind(stmt), []byte{0xff, 0xff}, []byte(rows[i].Gid)); err != nil {
 				t.Fatal(err)
 			}
 		}
 		// One transaction's bodies in another's row; a phase that the bodies do not bear out.
-		if _, err := j.write.Exec(j.d.bind("UPDATE lockstep_journal SET closed = ?, progress = ? WHERE gid = ?"), rows[0].Closed, rows[0].Progress, []byte(rows[3].Gid)); err != nil {
+		if _, err := j.all[0].write.Exec(j.all[0].d.bind("UPDATE lockstep_journal SET closed = ?, progress = ? WHERE gid = ?"), rows[0].Closed, rows[0].Progress, []byte(rows[3].Gid)); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := j.write.Exec(j.d.bind("UPDATE lockstep_journal SET phase = 6 WHERE gid = ?"), []byte(rows[4].Gid)); err != nil {
+		if _, err := j.all[0].write.Exec(j.all[0].d.bind("UPDATE lockstep_journal SET phase = 6 WHERE gid = ?"), []byte(rows[4].Gid)); err != nil {
 			t.Fatal(err)
 		}
 		for i, row := range rows {
@@ -406,7 +406,7 @@ func TestJournalOfANewerProgramIsRefused(t *testing.T) {
 	t.Parallel()
 	onEach(t, func(t *testing.T, url string) {
 		j := open(t, url)
-		if _, err := j.write.Exec("INSERT INTO lockstep_journal_version (version, applied_at) VALUES (99, 0)"); err != nil {
+		if _, err := j.all[0].write.Exec("INSERT INTO lockstep_journal_version (version, applied_at) VALUES (99, 0)"); err != nil {
 			t.Fatal(err)
 		}
 		_, err := Open(context.Background(), url)
@@ -433,13 +433,13 @@ func TestSQLiteSyncsEveryCommit(t *testing.T) {
 	j := open(t, databases["sqlite"](t))
 	var mode string
 	var sync int
-	if err := j.write.QueryRow("PRAGMA journal_mode").Scan(&mode); err != nil || mode != "wal" {
+	if err := j.all[0].write.QueryRow("PRAGMA journal_mode").Scan(&mode); err != nil || mode != "wal" {
 		t.Errorf("journal_mode %q, %v", mode, err)
 	}
-	if err := j.write.QueryRow("PRAGMA synchronous").Scan(&sync); err != nil || sync != 2 {
+	if err := j.all[0].write.QueryRow("PRAGMA synchronous").Scan(&sync); err != nil || sync != 2 {
 		t.Errorf("synchronous %d, %v", sync, err)
 	}
-	if _, err := j.read.Exec("DELETE FROM lockstep_journal"); err == nil {
+	if _, err := j.all[0].read.Exec("DELETE FROM lockstep_journal"); err == nil {
 		t.Error("a reader's connection writes")
 	}
 }

@@ -41,7 +41,7 @@ func TestASparseFilterLooksAtNoOtherRows(t *testing.T) {
 				{engine.Filter{Slot: -1, Mode: txn.ModeSaga}, ""},
 				{engine.Filter{Slot: -1, Mode: txn.ModeXA, BegunBefore: begin + 100}, "k00005"},
 			} {
-				l := &listing{j: j, below: 1 << 60, want: 50, kinds: kindsOf(&tc.f)}
+				l := &listing{j: j.all[0], below: 1 << 60, want: 50, kinds: kindsOf(&tc.f)}
 				l.match, _ = matching(&tc.f, 0)
 				done, err := l.byKind(context.Background())
 				if err != nil || !done {

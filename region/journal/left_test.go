@@ -135,7 +135,7 @@ func TestAJournalFromBeforeForcedSealsIsUpgraded(t *testing.T) {
 		j := open(t, url)
 		apply(t, j.Applier(ApplyConfig{Own: 1}), Batch{Origin: 2, Offset: -1, Events: f.old[:4]})
 		drop, later := "DROP INDEX lockstep_divergence_chain", "DROP INDEX lockstep_event_kind"
-		if j.d.name == "mysql" {
+		if j.all[0].d.name == "mysql" {
 			drop += " ON lockstep_divergence"
 			later += " ON lockstep_event"
 		}
@@ -145,11 +145,11 @@ func TestAJournalFromBeforeForcedSealsIsUpgraded(t *testing.T) {
 			"ALTER TABLE lockstep_divergence DROP COLUMN settled", "ALTER TABLE lockstep_divergence DROP COLUMN settled_at",
 			"DELETE FROM lockstep_journal_version WHERE version >= 5",
 		} {
-			if _, err := j.write.ExecContext(ctx, stmt); err != nil {
+			if _, err := j.all[0].write.ExecContext(ctx, stmt); err != nil {
 				t.Fatal(stmt, err)
 			}
 		}
-		if _, err := j.write.ExecContext(ctx, j.d.bind("INSERT INTO lockstep_divergence (origin, slot, seq, at, reason, event) VALUES (2, ?, 9, 1, 'x', ?)"), f.n, encoded(&f.old[8])); err != nil {
+		if _, err := j.all[0].write.ExecContext(ctx, j.all[0].d.bind("INSERT INTO lockstep_divergence (origin, slot, seq, at, reason, event) VALUES (2, ?, 9, 1, 'x', ?)"), f.n, encoded(&f.old[8])); err != nil {
 			t.Fatal(err)
 		}
 		again := open(t, url)

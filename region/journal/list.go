@@ -3,14 +3,12 @@ package journal
 import (
 	"context"
 	"fmt"
-	"math"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
-	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
 )
 
@@ -40,7 +38,7 @@ func (c *condition) and(sql string, args ...any) {
 	c.args = append(c.args, args...)
 }
 
-// List is engine.Journal's. A cursor that no listing gave is a *txn.Error with txn.CodeInvalid.
+// list returns a page of the rows below an id.
 //
 // A page reads from the cursor downwards by id, so that its cost does not depend on how deep it is. Where that finds
 // little, the indexes are asked: by gid for a prefix that few have, by phase and mode where either is given, by
@@ -50,18 +48,14 @@ func (c *condition) and(sql string, args ...any) {
 // Measured on two cores with a million rows: a page by phase or mode takes at most 1.5 ms on each of the three databases,
 // and the index for it costs 1.3 to 1.5 µs per row appended (PostgreSQL 1.4 of 11, MariaDB 1.5 of 22, SQLite 1.3 of 15):
 // less than a hundredth of what a transaction costs its coordinator.
-func (j *Journal) List(ctx context.Context, f engine.Filter, cursor string, limit int, visibleSince int64) ([]*record.Tx, string, error) {
-	below, err := parseCursor(cursor)
-	if err != nil {
-		return nil, "", err
-	}
+func (j *database) list(ctx context.Context, f engine.Filter, below int64, limit int, visibleSince int64) (listPage, error) {
 	byRow, overruled, err := j.withOverruled(ctx, f)
 	if err != nil {
-		return nil, "", err
+		return listPage{}, err
 	}
 	match, possible := matching(&byRow, visibleSince)
 	if !possible || limit <= 0 {
-		return nil, "", nil
+		return listPage{}, nil
 	}
 	if overruled.sql != "" {
 		match.and(overruled.sql, overruled.args...)
@@ -81,33 +75,21 @@ func (j *Journal) List(ctx context.Context, f engine.Filter, cursor string, limi
 		return j.search(ctx, *l, &f, limit)
 	}
 	if err := l.run(ctx); err != nil {
-		return nil, "", fmt.Errorf("list the journal at %s: %w", j.where, err)
+		return listPage{}, fmt.Errorf("list the journal at %s: %w", j.where, err)
 	}
-	next := ""
+	var page listPage
 	if len(l.found) > limit {
 		l.found = l.found[:limit]
-		next = strconv.FormatInt(l.found[limit-1].id, 10)
+		page.next = l.found[limit-1].id
 	}
-	out := make([]*record.Tx, len(l.found))
 	for i := range l.found {
-		if out[i], err = l.found[i].tx(); err != nil {
-			return nil, "", fmt.Errorf("list the journal at %s: %w", j.where, err)
+		tx, err := l.found[i].tx()
+		if err != nil {
+			return listPage{}, fmt.Errorf("list the journal at %s: %w", j.where, err)
 		}
+		page.rows = append(page.rows, listedRow{l.found[i].id, tx})
 	}
-	out, err = j.overrulePage(ctx, out, f.Phases)
-	return out, next, err
-}
-
-// parseCursor reads the id below which a page begins; the empty cursor is above every id.
-func parseCursor(cursor string) (int64, error) {
-	if cursor == "" {
-		return math.MaxInt64, nil
-	}
-	below, err := strconv.ParseInt(cursor, 10, 64)
-	if err != nil || below < 0 {
-		return 0, &txn.Error{Code: txn.CodeInvalid, Text: fmt.Sprintf("position %.200q is none that a listing gave", cursor)}
-	}
-	return below, nil
+	return j.overrulePage(ctx, page, f.Phases)
 }
 
 // matching gives the condition of a filter, which begins with AND; false where nothing finished can match.
@@ -188,7 +170,7 @@ func withPrefix(prefix string) condition {
 
 // listing is one page being found.
 type listing struct {
-	j             *Journal
+	j             *database
 	match         condition
 	below         int64 // rows of this id and above are done
 	want          int

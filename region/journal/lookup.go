@@ -13,7 +13,7 @@ const lookupTimeout = 5 * time.Second
 
 // lookUp returns a transaction's row, or sql.ErrNoRows. The caller must not change it. A coordinator looks up every new gid of a slot
 // that has no filter yet, so concurrent lookups on a server share a statement.
-func (j *Journal) lookUp(ctx context.Context, gid txn.Gid) (*stored, error) {
+func (j *database) lookUp(ctx context.Context, gid txn.Gid) (*stored, error) {
 	if !j.d.single && ctx.Err() == nil {
 		found, _, err := j.gets.Read(ctx, []string{string(gid)})
 		switch s := found[string(gid)]; {
@@ -28,7 +28,7 @@ func (j *Journal) lookUp(ctx context.Context, gid txn.Gid) (*stored, error) {
 	return s, s.scan(j.read.QueryRowContext(ctx, j.d.bind(selectRow+"WHERE gid = ?"), []byte(gid)).Scan)
 }
 
-func (j *Journal) storedByGid(ctx context.Context, gids []string) (map[string]*stored, error) {
+func (j *database) storedByGid(ctx context.Context, gids []string) (map[string]*stored, error) {
 	keys, found := make([][]byte, len(gids)), map[string]*stored{}
 	for i, gid := range gids {
 		keys[i] = []byte(gid)

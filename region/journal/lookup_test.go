@@ -15,10 +15,10 @@ func TestConcurrentLookupsShareStatementsAndGetTheirOwnRows(t *testing.T) {
 		const written = 100
 		mustAppend(t, j, rows[:written]...)
 		var statements atomic.Int64
-		j.gets.Fetch = func(ctx context.Context, gids []string) (map[string]*stored, error) {
+		j.all[0].gets.Fetch = func(ctx context.Context, gids []string) (map[string]*stored, error) {
 			statements.Add(1)
 			time.Sleep(20 * time.Millisecond) // The other lookups arrive meanwhile.
-			return j.storedByGid(ctx, gids)
+			return j.all[0].storedByGid(ctx, gids)
 		}
 		var lookups sync.WaitGroup
 		for i, row := range rows {
@@ -29,7 +29,7 @@ func TestConcurrentLookupsShareStatementsAndGetTheirOwnRows(t *testing.T) {
 			})
 		}
 		lookups.Wait()
-		if n := statements.Load(); !j.d.single && (n == 0 || n > written) {
+		if n := statements.Load(); !j.all[0].d.single && (n == 0 || n > written) {
 			t.Errorf("%d lookups took %d merged statements", len(rows), n)
 		}
 	})

@@ -33,7 +33,7 @@ type Mark struct {
 }
 
 // Marks gives how far the chains of other regions' origins are applied here, by origin and slot.
-func (j *Journal) Marks(ctx context.Context) ([]Mark, error) {
+func (j *database) Marks(ctx context.Context) ([]Mark, error) {
 	out, err := j.marks(ctx, j.read, "SELECT origin, slot, epoch, seq, chain, stopped, updated_at, frozen, bounded, 0 FROM lockstep_watermark ORDER BY origin, slot")
 	if err != nil {
 		return nil, fmt.Errorf("read the watermarks of the journal at %s: %w", j.where, err)
@@ -44,7 +44,7 @@ func (j *Journal) Marks(ctx context.Context) ([]Mark, error) {
 }
 
 // Published gives how far the chains of an origin were published, as SetPublished said.
-func (j *Journal) Published(ctx context.Context, origin int) ([]Mark, error) {
+func (j *database) Published(ctx context.Context, origin int) ([]Mark, error) {
 	out, err := j.marks(ctx, j.read, "SELECT origin, slot, 0, seq, chain, '', 0, 0, 0, 0 FROM lockstep_published WHERE origin = ? ORDER BY slot", origin)
 	if err != nil {
 		return nil, fmt.Errorf("read what the journal at %s has published: %w", j.where, err)
@@ -54,7 +54,7 @@ func (j *Journal) Published(ctx context.Context, origin int) ([]Mark, error) {
 
 // SetPublished notes how far chains were published; a position never goes back, but where the chain was cut: a position that
 // is past the cut and not in the journal is that of what was taken out.
-func (j *Journal) SetPublished(ctx context.Context, marks []Mark) error {
+func (j *database) SetPublished(ctx context.Context, marks []Mark) error {
 	rows := make([][]any, len(marks))
 	for i, m := range marks {
 		rows[i] = []any{m.Origin, m.Slot, int64(m.Head.Seq), m.Head.Chain[:]}
@@ -67,7 +67,7 @@ func (j *Journal) SetPublished(ctx context.Context, marks []Mark) error {
 
 // mendPublished looks for positions of what Cut took out, which a process that did not know of the cut has noted after it.
 // The rows are locked by then, so that a cut is seen or comes later, and mends them itself.
-func (j *Journal) mendPublished(ctx context.Context, tx *sql.Tx, marks []Mark) error {
+func (j *database) mendPublished(ctx context.Context, tx *sql.Tx, marks []Mark) error {
 	doubtful, err := doubtfulPositions(ctx, tx, "lockstep_published", true)
 	if err != nil {
 		return err
@@ -109,7 +109,7 @@ func (j *Journal) mendPublished(ctx context.Context, tx *sql.Tx, marks []Mark) e
 
 // Acknowledge notes how far a peer's journal has this region's chains: seqs by slot. From the first time on Trim keeps
 // whole what the peer does not have yet; it never goes back.
-func (j *Journal) Acknowledge(ctx context.Context, origin, peer int, seqs map[int]uint64) error {
+func (j *database) Acknowledge(ctx context.Context, origin, peer int, seqs map[int]uint64) error {
 	rows := make([][]any, 0, len(seqs))
 	for n, seq := range seqs {
 		rows = append(rows, []any{n, origin, peer, int64(seq)})
@@ -119,7 +119,7 @@ func (j *Journal) Acknowledge(ctx context.Context, origin, peer int, seqs map[in
 }
 
 // Acknowledged gives what Acknowledge noted of an origin, by peer and slot.
-func (j *Journal) Acknowledged(ctx context.Context, origin int) (map[int]map[int]uint64, error) {
+func (j *database) Acknowledged(ctx context.Context, origin int) (map[int]map[int]uint64, error) {
 	out, err := func() (map[int]map[int]uint64, error) {
 		rows, err := j.read.QueryContext(ctx, j.d.bind("SELECT peer, slot, seq FROM lockstep_ack WHERE origin = ?"), origin)
 		if err != nil {
@@ -147,19 +147,19 @@ func (j *Journal) Acknowledged(ctx context.Context, origin int) (map[int]map[int
 }
 
 // ForgetPeer drops what a peer acknowledged: Trim no longer waits for it. For a region that is taken out for good.
-func (j *Journal) ForgetPeer(ctx context.Context, peer int) error {
+func (j *database) ForgetPeer(ctx context.Context, peer int) error {
 	if _, err := j.write.ExecContext(ctx, j.d.bind("DELETE FROM lockstep_ack WHERE peer = ?"), peer); err != nil {
 		return fmt.Errorf("forget peer %d in the journal at %s: %w", peer, j.where, err)
 	}
 	return nil
 }
 
-func (j *Journal) note(ctx context.Context, table, key, update string, rows [][]any) error {
+func (j *database) note(ctx context.Context, table, key, update string, rows [][]any) error {
 	return j.noteAnd(ctx, table, key, update, rows, func(*sql.Tx) error { return nil })
 }
 
 // noteAnd is note, and then what else belongs to it in the SQL transaction.
-func (j *Journal) noteAnd(ctx context.Context, table, key, update string, rows [][]any, then func(*sql.Tx) error) error {
+func (j *database) noteAnd(ctx context.Context, table, key, update string, rows [][]any, then func(*sql.Tx) error) error {
 	err := j.retry(ctx, func(int) error {
 		return j.inTx(ctx, func(tx *sql.Tx) error {
 			if err := j.put(sqlconn.Queued(ctx), tx, table, key, update, rows); err != nil {
@@ -176,7 +176,7 @@ func (j *Journal) noteAnd(ctx context.Context, table, key, update string, rows [
 }
 
 // Offsets gives where to go on reading in the partitions of an origin's Kafka.
-func (j *Journal) Offsets(ctx context.Context, origin int) (map[int]int64, error) {
+func (j *database) Offsets(ctx context.Context, origin int) (map[int]int64, error) {
 	rows, err := j.read.QueryContext(ctx, j.d.bind("SELECT part, next_offset FROM lockstep_offset WHERE origin = ?"), origin)
 	if err != nil {
 		return nil, fmt.Errorf("read the offsets in the journal at %s: %w", j.where, err)
@@ -201,7 +201,7 @@ func (j *Journal) Unread(ctx context.Context, origin int) ([]int, error) {
 }
 
 // UnreadIn is Unread for the slots of some of a topic's partitions.
-func (j *Journal) UnreadIn(ctx context.Context, origin, partitions int, wanted []int) ([]int, error) {
+func (j *database) UnreadIn(ctx context.Context, origin, partitions int, wanted []int) ([]int, error) {
 	if len(wanted) == 0 {
 		return nil, nil
 	}
@@ -231,7 +231,7 @@ func (j *Journal) UnreadIn(ctx context.Context, origin, partitions int, wanted [
 
 // Unstop lets the chain of (origin, slot) go on after what stopped it was repaired. Nothing of it is skipped: the next
 // event is again the one after the watermark. It says whether it was stopped.
-func (j *Journal) Unstop(ctx context.Context, origin, n int) (bool, error) {
+func (j *database) Unstop(ctx context.Context, origin, n int) (bool, error) {
 	touched, err := affected(j.write.ExecContext(ctx, j.d.bind("UPDATE lockstep_watermark SET stopped = '', updated_at = ? WHERE origin = ? AND slot = ? AND stopped <> ''"),
 		time.Now().UnixMilli(), origin, n))
 	if err != nil {
@@ -244,7 +244,7 @@ type querierRows interface {
 	QueryContext(ctx context.Context, query string, args ...any) (*sql.Rows, error)
 }
 
-func (j *Journal) marks(ctx context.Context, q querierRows, stmt string, args ...any) ([]Mark, error) {
+func (j *database) marks(ctx context.Context, q querierRows, stmt string, args ...any) ([]Mark, error) {
 	rows, err := q.QueryContext(ctx, j.d.bind(stmt), args...)
 	if err != nil {
 		return nil, err

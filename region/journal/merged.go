@@ -79,6 +79,6 @@ func (m *Merged) Reached(ctx context.Context, n int, seal *slot.Seal) (bool, err
 	if err != nil {
 		return false, err
 	}
-	check := m.checkSeal(seal, found)
+	check := m.of(n).checkSeal(seal, found)
 	return check.Reached, check.Err
 }

@@ -18,7 +18,7 @@ import (
 var mysqlDialect = &dialect{
 	name:   "mysql",
 	insert: insertMySQL,
-	insertIn: func(ctx context.Context, _ *Journal, tx *sql.Tx, rows []*engine.Row) error {
+	insertIn: func(ctx context.Context, _ *database, tx *sql.Tx, rows []*engine.Row) error {
 		return eachChunk(tx, rows, mysqlRows(ctx))
 	},
 	transient: func(err error) bool {
@@ -79,7 +79,7 @@ func lockedMySQL(ctx context.Context, db *sql.DB, migrate func(querier) error) e
 // and others use that server.
 var flushSetting = "SELECT @@innodb_flush_log_at_trx_commit"
 
-func (j *Journal) openMySQL(ctx context.Context, a *address) error {
+func (j *database) openMySQL(ctx context.Context, a *address) error {
 	j.d = mysqlDialect
 	// Fewer gaps are locked, so that batches of two coordinators seldom meet. Where a client gives up, the server goes on
 	// waiting for a lock, with all that the transaction has locked: not longer than the client.
@@ -118,7 +118,7 @@ var mysqlUpdate = func() string {
 	return " ON DUPLICATE KEY UPDATE " + strings.Join(append(all, set("finish_seq")), ", ")
 }()
 
-func insertMySQL(ctx context.Context, j *Journal, rows []*engine.Row) error {
+func insertMySQL(ctx context.Context, j *database, rows []*engine.Row) error {
 	return j.inChunks(ctx, rows, mysqlRows(ctx))
 }
 

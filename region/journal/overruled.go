@@ -17,7 +17,7 @@ import (
 // is stored in lockstep_divergence under origin 0, which is no region. Reads of the transaction then return that record.
 
 // Overrule records that a settlement has committed an aborted transaction. A repeat changes nothing.
-func (j *Journal) Overrule(ctx context.Context, committed *record.Tx) error {
+func (j *database) Overrule(ctx context.Context, committed *record.Tx) error {
 	gid := committed.State.Gid
 	if committed.State.Phase != txn.PhaseCommitted {
 		return fmt.Errorf("overrule the abort of %q: the record is %s, not committed", string(gid), committed.State.Phase)
@@ -43,7 +43,7 @@ func (j *Journal) Overrule(ctx context.Context, committed *record.Tx) error {
 }
 
 // Overruled lists the transactions whose abort a settlement has overruled. The list is not nil.
-func (j *Journal) Overruled(ctx context.Context) ([]string, error) {
+func (j *database) Overruled(ctx context.Context) ([]string, error) {
 	settled, err := j.overrulings(ctx, "")
 	gids := make([]string, 0, len(settled))
 	for gid := range settled {
@@ -53,7 +53,7 @@ func (j *Journal) Overruled(ctx context.Context) ([]string, error) {
 }
 
 // Overruling returns the encoded record that Overrule has stored for a transaction, or nil.
-func (j *Journal) Overruling(ctx context.Context, gid txn.Gid) ([]byte, error) {
+func (j *database) Overruling(ctx context.Context, gid txn.Gid) ([]byte, error) {
 	rows, err := j.divergences(ctx, j.read, "WHERE origin = 0 AND slot = ? AND gid = ?", slot.Of(string(gid)), []byte(gid))
 	if err != nil {
 		return nil, fmt.Errorf("read the settlement of %q: %w", string(gid), err)
@@ -65,7 +65,7 @@ func (j *Journal) Overruling(ctx context.Context, gid txn.Gid) ([]byte, error) {
 }
 
 // withOverruled widens a filter for committed transactions to the aborts, if any abort is overruled. The condition leaves out the other aborts.
-func (j *Journal) withOverruled(ctx context.Context, f engine.Filter) (engine.Filter, condition, error) {
+func (j *database) withOverruled(ctx context.Context, f engine.Filter) (engine.Filter, condition, error) {
 	if !slices.Contains(f.Phases, txn.PhaseCommitted) || slices.Contains(f.Phases, txn.PhaseAborted) {
 		return f, condition{}, nil
 	}
@@ -80,11 +80,11 @@ func (j *Journal) withOverruled(ctx context.Context, f engine.Filter) (engine.Fi
 // overrulings are the committed states of transactions whose journal row is an abort.
 type overrulings map[txn.Gid]txn.State
 
-func (j *Journal) overrulingOf(ctx context.Context, gid txn.Gid) (overrulings, error) {
+func (j *database) overrulingOf(ctx context.Context, gid txn.Gid) (overrulings, error) {
 	return j.overrulings(ctx, " AND slot = ? AND gid = ?", slot.Of(string(gid)), []byte(gid))
 }
 
-func (j *Journal) overrulings(ctx context.Context, and string, args ...any) (overrulings, error) {
+func (j *database) overrulings(ctx context.Context, and string, args ...any) (overrulings, error) {
 	rows, err := j.divergences(ctx, j.read, "WHERE origin = 0"+and, args...)
 	if err != nil {
 		return nil, fmt.Errorf("read the settlements: %w", err)
@@ -110,12 +110,13 @@ func (o overrulings) apply(tx *record.Tx) *record.Tx {
 }
 
 // overrulePage applies the settlements to a page of a listing, and drops the transactions that no longer have one of phases.
-func (j *Journal) overrulePage(ctx context.Context, page []*record.Tx, phases []txn.Phase) ([]*record.Tx, error) {
+func (j *database) overrulePage(ctx context.Context, page listPage, phases []txn.Phase) (listPage, error) {
 	settled, err := j.overrulings(ctx, "")
 	if err != nil {
-		return nil, err
+		return listPage{}, err
 	}
-	return slices.DeleteFunc(page, func(tx *record.Tx) bool {
-		return !slices.Contains(phases, settled.apply(tx).State.Phase) && len(phases) > 0
-	}), nil
+	page.rows = slices.DeleteFunc(page.rows, func(row listedRow) bool {
+		return !slices.Contains(phases, settled.apply(row.tx).State.Phase) && len(phases) > 0
+	})
+	return page, nil
 }

@@ -18,13 +18,13 @@ type OwnChain struct {
 	// End is the last event before the first gap. Published events count even if they were trimmed.
 	End uint64
 
-	journal      *Journal
+	journal      *database
 	origin, slot int
 	published    record.Head
 }
 
 // OwnChain reads the chain of slot n in the seal's region.
-func (j *Journal) OwnChain(ctx context.Context, n int, seal *slot.Seal) (OwnChain, error) {
+func (j *database) OwnChain(ctx context.Context, n int, seal *slot.Seal) (OwnChain, error) {
 	c := OwnChain{journal: j, origin: seal.Epoch.Region(), slot: n}
 	marks, err := j.marks(ctx, j.read, "SELECT origin, slot, 0, seq, chain, '', 0, 0, 0, 0 FROM lockstep_published WHERE origin = ? AND slot = ?", c.origin, n)
 	if len(marks) > 0 {
@@ -47,7 +47,7 @@ func (j *Journal) OwnChain(ctx context.Context, n int, seal *slot.Seal) (OwnChai
 }
 
 // ReceivedChain is OwnChain for the chain of another region, which ends at its watermark.
-func (j *Journal) ReceivedChain(ctx context.Context, n int, seal *slot.Seal) (OwnChain, error) {
+func (j *database) ReceivedChain(ctx context.Context, n int, seal *slot.Seal) (OwnChain, error) {
 	c := OwnChain{journal: j, origin: seal.Epoch.Region(), slot: n}
 	marks, err := j.marks(ctx, j.read, "SELECT origin, slot, epoch, seq, chain, '', 0, 0, 0, 0 FROM lockstep_watermark WHERE origin = ? AND slot = ?", c.origin, n)
 	switch {
@@ -78,7 +78,7 @@ func (c OwnChain) At(ctx context.Context, seq uint64) (head record.Head, known b
 //
 // forked means that the journal's later events are not those that the seal ends. They move to the divergence record as
 // events past the seal, so Cut returns them and their commits are settled. That requires a forced seal.
-func (j *Journal) ResumeOwnChain(ctx context.Context, n int, seal *slot.Seal, shared record.Head, forked bool) error {
+func (j *database) ResumeOwnChain(ctx context.Context, n int, seal *slot.Seal, shared record.Head, forked bool) error {
 	if forked && !seal.Forced {
 		return fmt.Errorf("slot %d after event %d: %w", n, shared.Seq, ErrContradicts)
 	}
@@ -128,7 +128,7 @@ func requireNotOvertaken(m *Mark, seal *slot.Seal, shared record.Head) error {
 }
 
 // requireNotPublishedPast fails if a seed has advanced the chain since its caller read it. The skipped events cannot be fetched again.
-func (j *Journal) requireNotPublishedPast(ctx context.Context, tx *sql.Tx, origin, n int, head record.Head) error {
+func (j *database) requireNotPublishedPast(ctx context.Context, tx *sql.Tx, origin, n int, head record.Head) error {
 	var published uint64
 	err := tx.QueryRowContext(ctx, j.d.bind("SELECT coalesce(max(seq), 0) FROM lockstep_published WHERE origin = ? AND slot = ?"), origin, n).Scan(&published)
 	if err == nil && published > head.Seq {
@@ -139,7 +139,7 @@ func (j *Journal) requireNotPublishedPast(ctx context.Context, tx *sql.Tx, origi
 
 // hasReceivedLaterEpoch reports whether a chain's watermark is in an epoch after a seal. m is nil for an own chain, which has a
 // watermark only if it was regained or seeded. A seed writes the cut's row too, so that row's lock orders the two.
-func (j *Journal) hasReceivedLaterEpoch(ctx context.Context, tx *sql.Tx, origin, n int, m *Mark, seal *slot.Seal) (bool, error) {
+func (j *database) hasReceivedLaterEpoch(ctx context.Context, tx *sql.Tx, origin, n int, m *Mark, seal *slot.Seal) (bool, error) {
 	if m != nil {
 		return m.Epoch > uint64(seal.Epoch), nil
 	}
@@ -148,7 +148,7 @@ func (j *Journal) hasReceivedLaterEpoch(ctx context.Context, tx *sql.Tx, origin,
 	return epoch > uint64(seal.Epoch), err
 }
 
-func (j *Journal) removeFork(ctx context.Context, tx *sql.Tx, n int, seal *slot.Seal, shared record.Head) error {
+func (j *database) removeFork(ctx context.Context, tx *sql.Tx, n int, seal *slot.Seal, shared record.Head) error {
 	origin := seal.Epoch.Region()
 	events, _, err := j.chainIn(ctx, tx, origin, n, shared.Seq, math.MaxInt64)
 	if err != nil {

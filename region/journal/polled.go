@@ -28,7 +28,7 @@ type polled[T any] struct {
 
 // get returns the last result if the three sums of the table are unchanged, and otherwise reads it.
 // The sums are read first, so a change between the two statements causes another read at the next call.
-func (p *polled[T]) get(ctx context.Context, j *Journal, sumsQuery string, read func(context.Context) (T, error)) (value T, err error) {
+func (p *polled[T]) get(ctx context.Context, j *database, sumsQuery string, read func(context.Context) (T, error)) (value T, err error) {
 	var sums [3]int64
 	if err := j.read.QueryRowContext(ctx, sumsQuery).Scan(&sums[0], &sums[1], &sums[2]); err != nil {
 		return value, fmt.Errorf("check the positions in the journal at %s for changes: %w", j.where, err)
@@ -54,17 +54,17 @@ func (p *polled[T]) get(ctx context.Context, j *Journal, sumsQuery string, read 
 const positionSums = "SELECT count(*), coalesce(sum(seq), 0), coalesce(sum(seq % 1000003 * (slot + 1)), 0) FROM "
 
 // PollMarks is Marks for a polling loop. The caller must not change the result.
-func (j *Journal) PollMarks(ctx context.Context) ([]Mark, error) {
+func (j *database) PollMarks(ctx context.Context) ([]Mark, error) {
 	const sums = "SELECT count(*), coalesce(sum(seq + frozen + bounded + length(stopped)), 0), coalesce(sum(updated_at % 1000003), 0) FROM lockstep_watermark"
 	return j.polled.marks.get(ctx, j, sums, j.Marks)
 }
 
 // PollPublished is Published for a polling loop. origin must be the journal's region. The caller must not change the result.
-func (j *Journal) PollPublished(ctx context.Context, origin int) ([]Mark, error) {
+func (j *database) PollPublished(ctx context.Context, origin int) ([]Mark, error) {
 	return j.polled.published.get(ctx, j, positionSums+"lockstep_published", func(ctx context.Context) ([]Mark, error) { return j.Published(ctx, origin) })
 }
 
 // PollApplied is Applied for a polling loop. The caller must not change the result.
-func (j *Journal) PollApplied(ctx context.Context) (map[[2]int]uint64, error) {
+func (j *database) PollApplied(ctx context.Context) (map[[2]int]uint64, error) {
 	return j.polled.applied.get(ctx, j, positionSums+"lockstep_applied", j.Applied)
 }

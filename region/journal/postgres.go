@@ -20,7 +20,7 @@ var postgresDialect = &dialect{
 	name:     "postgres",
 	numbered: true,
 	insert:   insertPostgres,
-	insertIn: func(ctx context.Context, _ *Journal, tx *sql.Tx, rows []*engine.Row) error {
+	insertIn: func(ctx context.Context, _ *database, tx *sql.Tx, rows []*engine.Row) error {
 		return eachChunk(tx, rows, postgresRows(ctx))
 	},
 	transient: func(err error) bool {
@@ -61,7 +61,7 @@ func postgresCode(err error) string {
 	return ""
 }
 
-func (j *Journal) openPostgres(ctx context.Context, a *address) error {
+func (j *database) openPostgres(ctx context.Context, a *address) error {
 	j.d = postgresDialect
 	db := sqlconn.OpenPostgres(a.postgres, sqlconn.PostgresOptions{SynchronousCommit: !a.asServer, URLFile: a.urlFile})
 	usual(db)
@@ -95,7 +95,7 @@ var postgresInsert = `INSERT INTO lockstep_journal (` + columns + `)
 	ON CONFLICT (gid) DO UPDATE SET ` + setExcluded() + `
 	WHERE ` + completes
 
-func insertPostgres(ctx context.Context, j *Journal, rows []*engine.Row) error {
+func insertPostgres(ctx context.Context, j *database, rows []*engine.Row) error {
 	return j.inChunks(ctx, rows, postgresRows(ctx))
 }
 
@@ -138,7 +138,7 @@ const (
 )
 
 // inChunks hands the rows to insert in statements of bounded size: one alone, several in a transaction.
-func (j *Journal) inChunks(ctx context.Context, rows []*engine.Row, insert func(querier, []*engine.Row) error) error {
+func (j *database) inChunks(ctx context.Context, rows []*engine.Row, insert func(querier, []*engine.Row) error) error {
 	if chunkOf(rows) == len(rows) { // A repeat locks the rows that it finds, so it also waits for the standby.
 		return sqlconn.Replicated(func() error { return insert(j.write, rows) })
 	}

@@ -14,7 +14,6 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
-	"github.com/lockstep-tx/lockstep/region/format"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
@@ -94,7 +93,7 @@ const selectWindow = "SELECT id, gid, slot, mode, phase, begun_at, decided_at, f
 // Sums gives, by slot, the sum over the transactions that finished in [from, to) (unix ms, by the clock of whoever finished
 // them). It reads the rows themselves, so that it sees what was changed behind the journal's back: the slot is the gid's, for the column
 // may say anything.
-func (j *Journal) Sums(ctx context.Context, from, to int64) (*[slot.Count]Sum, error) {
+func (j *database) Sums(ctx context.Context, from, to int64) (*[slot.Count]Sum, error) {
 	out := &[slot.Count]Sum{}
 	err := j.window(ctx, from, to, -1, func(r *engine.Row, p Print) { out[slot.Of(string(r.Gid))].Add(p) })
 	if err != nil {
@@ -110,7 +109,7 @@ type Printed struct {
 }
 
 // Prints lists the fingerprints of one slot's transactions that finished in [from, to), by gid.
-func (j *Journal) Prints(ctx context.Context, n int, from, to int64) ([]Printed, error) {
+func (j *database) Prints(ctx context.Context, n int, from, to int64) ([]Printed, error) {
 	var out []Printed
 	err := j.window(ctx, from, to, n, func(r *engine.Row, p Print) { out = append(out, Printed{r.Gid, p}) })
 	if err != nil {
@@ -121,7 +120,7 @@ func (j *Journal) Prints(ctx context.Context, n int, from, to int64) ([]Printed,
 
 // window calls each for every row that finished in [from, to), of one slot or (-1) of all, from one goroutine; hashing is
 // spread over the cores.
-func (j *Journal) window(ctx context.Context, from, to int64, n int, each func(*engine.Row, Print)) error {
+func (j *database) window(ctx context.Context, from, to int64, n int, each func(*engine.Row, Print)) error {
 	where, args := "WHERE body = 1 AND finished_at >= ? AND finished_at < ?", []any{from, to}
 	if n >= 0 {
 		where, args = where+" AND slot = ?", append(args, n)
@@ -190,7 +189,7 @@ func (h *hashing) end() {
 }
 
 // Row reads one transaction's row as it is stored; nil when there is none.
-func (j *Journal) Row(ctx context.Context, gid txn.Gid) (*engine.Row, error) {
+func (j *database) Row(ctx context.Context, gid txn.Gid) (*engine.Row, error) {
 	var s stored
 	err := s.scan(j.read.QueryRowContext(ctx, j.d.bind(selectRow+"WHERE gid = ?"), []byte(gid)).Scan)
 	if errors.Is(err, sql.ErrNoRows) {
@@ -207,32 +206,4 @@ func (j *Journal) Row(ctx context.Context, gid txn.Gid) (*engine.Row, error) {
 // that cannot be read is left out; see ScanFinished.
 func (j *Journal) FinishedBetween(ctx context.Context, from, to int64, limit int, each func(tx *record.Tx, n int)) (read int, last int64, err error) {
 	return j.ScanFinished(ctx, from, to, limit, each, func(*engine.Row, error) {})
-}
-
-// ScanFinished is FinishedBetween, and also calls unreadable for each row that cannot be decoded.
-func (j *Journal) ScanFinished(ctx context.Context, from, to int64, limit int, each func(tx *record.Tx, n int), unreadable func(*engine.Row, error)) (read int, last int64, err error) {
-	settled, err := j.overrulings(ctx, "")
-	if err != nil {
-		return 0, 0, err
-	}
-	rows, err := j.read.QueryContext(ctx, j.d.bind(selectWindow+"WHERE body = 1 AND finished_at >= ? AND finished_at < ? ORDER BY finished_at LIMIT ?"), from, to, limit)
-	if err != nil {
-		return 0, 0, fmt.Errorf("finished transactions of the journal at %s: %w", j.where, err)
-	}
-	defer rows.Close()
-	for ; rows.Next(); read++ {
-		s := &stored{}
-		if err := s.scan(rows.Scan); err != nil {
-			return read, last, err
-		}
-		last = s.row.FinishedAt
-		if tx, err := s.tx(); err == nil {
-			each(settled.apply(tx), slot.Of(string(tx.State.Gid)))
-		} else if format.MustKeep(err) {
-			return read, last, err
-		} else {
-			unreadable(&s.row, err)
-		}
-	}
-	return read, last, rows.Err()
 }

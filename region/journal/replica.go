@@ -6,7 +6,7 @@ import (
 )
 
 // RequirePrimary fails if the journal's server is a standby or a read-only replica. Such a server may not have replayed all that it has received.
-func (j *Journal) RequirePrimary(ctx context.Context) error {
+func (j *database) RequirePrimary(ctx context.Context) error {
 	if !j.OnServer() {
 		return nil
 	}

@@ -19,7 +19,7 @@ import (
 // says, and whether the row's own columns are what its bodies say. The event before one is in the journal, or is the row's
 // other event. Where it is neither (its body was trimmed, or it is missing too) nothing is known: false. So it is where another transaction
 // here claims one of its numbers: each is given once, and whoever writes a row in by hand can have it follow what is before any.
-func (j *Journal) Sound(ctx context.Context, r *engine.Row) (bool, error) {
+func (j *database) Sound(ctx context.Context, r *engine.Row) (bool, error) {
 	out, err := j.sound(ctx, []*engine.Row{r})
 	if err != nil || len(out) == 0 {
 		return false, err
@@ -37,7 +37,7 @@ func (j *Journal) Sound(ctx context.Context, r *engine.Row) (bool, error) {
 }
 
 // sound gives those of the rows that are sound when all that it gives are here.
-func (j *Journal) sound(ctx context.Context, rows []*engine.Row) ([]*engine.Row, error) {
+func (j *database) sound(ctx context.Context, rows []*engine.Row) ([]*engine.Row, error) {
 	c := continuing{j: j, given: map[position]record.Head{}, here: map[position]*record.Head{}}
 	forked := map[position]bool{}
 	for _, r := range rows {
@@ -94,7 +94,7 @@ func positionOf(e *record.Event) position { return position{e.Origin(), e.Slot, 
 
 // continuing looks up the events before those of rows.
 type continuing struct {
-	j     *Journal
+	j     *database
 	given map[position]record.Head  // by the rows
 	here  map[position]*record.Head // in the journal; nil where nothing is known
 }
@@ -157,7 +157,7 @@ func (c *continuing) before(ctx context.Context, e *record.Event) (*record.Head,
 // Restore replaces transactions' rows by ones that are sound here (Sound), or inserts them where they are missing: all at once.
 // Under load the event before one's is another's, so that what was lost together is given together. It gives those that are not
 // sound: of them nothing was written. One that is there already stays. Durable on nil.
-func (j *Journal) Restore(ctx context.Context, rows ...*engine.Row) (refused []*engine.Row, err error) {
+func (j *database) Restore(ctx context.Context, rows ...*engine.Row) (refused []*engine.Row, err error) {
 	var missing []*engine.Row
 	for _, r := range rows {
 		is, err := j.Row(ctx, r.Gid)

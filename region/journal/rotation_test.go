@@ -17,9 +17,9 @@ func TestNewConnectionsUseTheCredentialsInTheURLFile(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		j.write.SetMaxIdleConns(0)
+		j.all[0].write.SetMaxIdleConns(0)
 		connect := func(address string) error {
-			return errors.Join(os.WriteFile(file, []byte(address+"\n"), 0o600), j.write.PingContext(t.Context()))
+			return errors.Join(os.WriteFile(file, []byte(address+"\n"), 0o600), j.all[0].write.PingContext(t.Context()))
 		}
 		if err := connect(strings.Replace(address, "://", "://rotated", 1)); err == nil || !strings.Contains(err.Error(), "rotated") {
 			t.Errorf("the new user was not tried: %v", err)

@@ -39,7 +39,7 @@ func TestASealThatArrivesDuringABatchDoesNotStopTheSlot(t *testing.T) {
 		}
 	}
 	mustAppend(t, other, sample.Decision(f.rows[0]))
-	if err := errors.Join(other.putCut(ctx, cutting, 2, f.n, &f.seal, f.old[0].Head), cutting.Commit()); err != nil {
+	if err := errors.Join(other.all[0].putCut(ctx, cutting, 2, f.n, &f.seal, f.old[0].Head), cutting.Commit()); err != nil {
 		t.Fatal(err)
 	}
 	if result := <-results; result.Applied != 1 {

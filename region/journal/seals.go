@@ -22,7 +22,7 @@ type SealCheck struct {
 }
 
 // CheckSeals is Reached for many slots, with at most two statements on PostgreSQL and nine elsewhere.
-func (j *Journal) CheckSeals(ctx context.Context, seals map[int]*slot.Seal) (map[int]SealCheck, error) {
+func (j *database) CheckSeals(ctx context.Context, seals map[int]*slot.Seal) (map[int]SealCheck, error) {
 	checks := make(map[int]SealCheck, len(seals))
 	var spans []Span
 	for n, seal := range seals {
@@ -49,7 +49,7 @@ func (j *Journal) CheckSeals(ctx context.Context, seals map[int]*slot.Seal) (map
 
 // checkExpired checks forced seals against the chains' positions. Such a seal names a slot's last event, which Trim deletes if
 // the slot has been idle for long. A position advances only over events that this journal has had.
-func (j *Journal) checkExpired(ctx context.Context, seals map[int]*slot.Seal, checks map[int]SealCheck) (err error) {
+func (j *database) checkExpired(ctx context.Context, seals map[int]*slot.Seal, checks map[int]SealCheck) (err error) {
 	if len(seals) == 0 {
 		return nil
 	}
@@ -80,7 +80,7 @@ func sealSpan(n int, seal *slot.Seal) Span {
 	return Span{Origin: seal.Epoch.Region(), Slot: n, After: seal.Seq - 1, Last: seal.Seq}
 }
 
-func (j *Journal) checkSeal(seal *slot.Seal, found spanEvents) SealCheck {
+func (j *database) checkSeal(seal *slot.Seal, found spanEvents) SealCheck {
 	if found.err != nil || len(found.events) == 0 {
 		return SealCheck{Err: found.err}
 	}

@@ -5,12 +5,10 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
-	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
 )
 
@@ -32,10 +30,10 @@ type searchPage struct {
 	query *txn.Search
 	limit int
 	until time.Time
-	found []*record.Tx
+	found []listedRow
 }
 
-func (j *Journal) search(ctx context.Context, rest listing, f *engine.Filter, limit int) ([]*record.Tx, string, error) {
+func (j *database) search(ctx context.Context, rest listing, f *engine.Filter, limit int) (listPage, error) {
 	p := &searchPage{rest: rest, query: &f.Search, limit: limit, until: time.Now().Add(searchPageTime)}
 	p.rest.want = fetchRows
 	var blocks []indexedBlock
@@ -48,7 +46,7 @@ func (j *Journal) search(ctx context.Context, rest listing, f *engine.Filter, li
 			err = p.step(ctx, blocks)
 		}
 		if err != nil {
-			return nil, "", fmt.Errorf("search the journal at %s: %w", j.where, err)
+			return listPage{}, fmt.Errorf("search the journal at %s: %w", j.where, err)
 		}
 		for len(blocks) > 0 && blocks[0].first >= p.rest.below {
 			blocks = blocks[1:]
@@ -57,12 +55,7 @@ func (j *Journal) search(ctx context.Context, rest listing, f *engine.Filter, li
 			break
 		}
 	}
-	next := ""
-	if p.rest.below > 0 {
-		next = strconv.FormatInt(p.rest.below, 10)
-	}
-	page, err := j.overrulePage(ctx, p.found, f.Phases)
-	return page, next, err
+	return j.overrulePage(ctx, listPage{p.found, p.rest.below}, f.Phases)
 }
 
 // step lowers the cursor by at most one batch of rows.
@@ -102,7 +95,7 @@ func (p *searchPage) collect(batch []stored, first int64) error {
 			return err
 		}
 		if p.query.Matches(&tx.State) {
-			p.found = append(p.found, tx)
+			p.found = append(p.found, listedRow{batch[i].id, tx})
 		}
 		p.rest.below = batch[i].id
 	}

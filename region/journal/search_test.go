@@ -60,17 +60,17 @@ func TestSearchesFindTheSameWithAndWithoutTheIndex(t *testing.T) {
 			succeed(j.UpdateSearchIndex(t.Context(), math.MaxInt64))
 		}
 		// The search would fail on this row if it read the block.
-		succeed(j.write.Exec("UPDATE lockstep_journal SET closed = gid WHERE begun_at = 5"))
+		succeed(j.all[0].write.Exec("UPDATE lockstep_journal SET closed = gid WHERE begun_at = 5"))
 		want(txn.Search{Text: "g-order-1500"}, "g1500.")
 
 		// SQLite gives the new rows the ids of the indexed ones.
-		succeed(j.write.Exec("DELETE FROM lockstep_journal"))
+		succeed(j.all[0].write.Exec("DELETE FROM lockstep_journal"))
 		mustAppend(t, j, labelledRows("h", 1100)...)
 		want(txn.Search{Text: "h-order-7"}, "h7.")
 
 		succeed(j.Trim(t.Context(), 10_000, 0, 5000))
 		succeed(j.UpdateSearchIndex(t.Context(), math.MaxInt64))
-		if last, err := j.maxOf(t.Context(), "last_id", "lockstep_search"); err != nil || last != 0 {
+		if last, err := j.all[0].maxOf(t.Context(), "last_id", "lockstep_search"); err != nil || last != 0 {
 			t.Errorf("the index outlives the records: %d, %v", last, err)
 		}
 	})
@@ -81,16 +81,16 @@ func TestTheIndexRestsOnlyBetweenBlocksOfABacklog(t *testing.T) {
 	mustAppend(t, j, labelledRows("g", 5*blockRows)...)
 	wantIndexed := func(blocks int64) {
 		t.Helper()
-		if last, err := j.maxOf(t.Context(), "last_id", "lockstep_search"); err != nil || last != blocks*blockRows {
+		if last, err := j.all[0].maxOf(t.Context(), "last_id", "lockstep_search"); err != nil || last != blocks*blockRows {
 			t.Errorf("the index ends at %d, want %d blocks: %v", last, blocks, err)
 		}
-		if _, err := j.write.Exec("DELETE FROM lockstep_search"); err != nil {
+		if _, err := j.all[0].write.Exec("DELETE FROM lockstep_search"); err != nil {
 			t.Fatal(err)
 		}
 	}
 	for settledBlocks, want := range map[int64]int{5: 4, 4: 2, 3: 0} {
 		rests := 0
-		if _, err := j.updateSearchIndex(t.Context(), settledBlocks*blockRows, blocksPerUpdate, func(time.Duration) { rests++ }); err != nil || rests != want {
+		if _, err := j.all[0].updateSearchIndex(t.Context(), settledBlocks*blockRows, blocksPerUpdate, func(time.Duration) { rests++ }); err != nil || rests != want {
 			t.Errorf("%d old and %d new blocks: %d rests, want %d: %v", settledBlocks, 5-settledBlocks, rests, want, err)
 		}
 		wantIndexed(settledBlocks)
@@ -106,7 +106,7 @@ func BenchmarkSearchIndex(b *testing.B) {
 	j := open(b, "sqlite:"+filepath.Join(b.TempDir(), "journal.db"))
 	mustAppend(b, j, labelledRows("g", blockRows)...)
 	for b.Loop() {
-		if filter, err := j.filterOf(b.Context(), 1, blockRows); err != nil || filter == nil {
+		if filter, err := j.all[0].filterOf(b.Context(), 1, blockRows); err != nil || filter == nil {
 			b.Fatal(filter, err)
 		}
 	}

@@ -59,7 +59,7 @@ func (b bloom) lacks(term string) bool {
 }
 
 // CreateSearchIndex creates the index's table if it is missing.
-func (j *Journal) CreateSearchIndex(ctx context.Context) error {
+func (j *database) CreateSearchIndex(ctx context.Context) error {
 	_, err := j.maxOf(ctx, "last_id", "lockstep_search")
 	if err != nil && j.d.noTable(err) {
 		blob := map[string]string{"sqlite": "BLOB", "postgres": "bytea", "mysql": "LONGBLOB"}[j.d.name]
@@ -74,7 +74,7 @@ func (j *Journal) CreateSearchIndex(ctx context.Context) error {
 	return nil
 }
 
-func (j *Journal) maxOf(ctx context.Context, column, table string) (id int64, err error) {
+func (j *database) maxOf(ctx context.Context, column, table string) (id int64, err error) {
 	err = j.read.QueryRowContext(ctx, "SELECT coalesce(max("+column+"), 0) FROM "+table).Scan(&id)
 	return id, err
 }
@@ -83,7 +83,7 @@ func (j *Journal) maxOf(ctx context.Context, column, table string) (id int64, er
 // Pass that id to a later call, when appends that drew lower ids have committed. Several coordinators may call it at once.
 //
 // It indexes as many rows as were appended after settled at full speed, so it keeps up with any traffic. It rests between further blocks.
-func (j *Journal) UpdateSearchIndex(ctx context.Context, settled int64) (newest int64, err error) {
+func (j *database) UpdateSearchIndex(ctx context.Context, settled int64) (newest int64, err error) {
 	return j.updateSearchIndex(ctx, settled, blocksPerUpdate, func(took time.Duration) {
 		select {
 		case <-time.After(backlogRest * took):
@@ -93,12 +93,12 @@ func (j *Journal) UpdateSearchIndex(ctx context.Context, settled int64) (newest 
 }
 
 // BuildSearchIndex indexes all full blocks without a rest. Nothing may append to the journal meanwhile.
-func (j *Journal) BuildSearchIndex(ctx context.Context) error {
+func (j *database) BuildSearchIndex(ctx context.Context) error {
 	_, err := j.updateSearchIndex(ctx, math.MaxInt64, math.MaxInt64, func(time.Duration) {})
 	return err
 }
 
-func (j *Journal) updateSearchIndex(ctx context.Context, settled, blocks int64, rest func(took time.Duration)) (newest int64, err error) {
+func (j *database) updateSearchIndex(ctx context.Context, settled, blocks int64, rest func(took time.Duration)) (newest int64, err error) {
 	if err := j.CreateSearchIndex(ctx); err != nil {
 		return 0, err
 	}
@@ -131,7 +131,7 @@ func (j *Journal) updateSearchIndex(ctx context.Context, settled, blocks int64, 
 }
 
 // indexBlock indexes the block that starts at first, if it is full.
-func (j *Journal) indexBlock(ctx context.Context, first, settled int64) (full bool, err error) {
+func (j *database) indexBlock(ctx context.Context, first, settled int64) (full bool, err error) {
 	var last int64
 	var gid []byte
 	err = j.read.QueryRowContext(ctx, j.d.bind("SELECT id, gid FROM lockstep_journal WHERE id >= ? AND id <= ? ORDER BY id LIMIT 1 OFFSET ?"), first, settled, blockRows-1).Scan(&last, &gid)
@@ -156,7 +156,7 @@ func (j *Journal) indexBlock(ctx context.Context, first, settled int64) (full bo
 }
 
 // filterOf returns a block's stored filter. A block with a damaged record gets none, so the record is found after its repair.
-func (j *Journal) filterOf(ctx context.Context, first, last int64) (_ []byte, err error) {
+func (j *database) filterOf(ctx context.Context, first, last int64) (_ []byte, err error) {
 	rows, err := j.read.QueryContext(ctx, j.d.bind("SELECT closed FROM lockstep_journal WHERE id >= ? AND id <= ? AND closed IS NOT NULL"), first, last)
 	if err != nil {
 		return nil, err
@@ -193,7 +193,7 @@ type indexedBlock struct {
 
 // blocksFrom returns some blocks, newest first, starting with the one that covers an id or else the next lower one.
 // It leaves out a block whose last row is gone, because SQLite may have reused its ids.
-func (j *Journal) blocksFrom(ctx context.Context, id int64) (blocks []indexedBlock, err error) {
+func (j *database) blocksFrom(ctx context.Context, id int64) (blocks []indexedBlock, err error) {
 	rows, err := j.read.QueryContext(ctx, j.d.bind(`SELECT first_id, last_id, terms FROM lockstep_search s
 		WHERE last_id <= coalesce((SELECT min(last_id) FROM lockstep_search WHERE last_id >= ?), ?) AND first_id <= ?
 		AND last_gid = (SELECT gid FROM lockstep_journal WHERE id = s.last_id) ORDER BY last_id DESC LIMIT 128`), id, id, id)

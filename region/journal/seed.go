@@ -10,7 +10,7 @@ import (
 // BecomeReplicaOf turns a copy of a region's journal into the starting point for another region. No coordinator may be using it.
 // The source's published events count as received. Its identity, receipts and acknowledgements are deleted.
 // own is the other region's index, or 0 for a new region. Its events in the copy count as published.
-func (j *Journal) BecomeReplicaOf(ctx context.Context, source, own int) error {
+func (j *database) BecomeReplicaOf(ctx context.Context, source, own int) error {
 	published, err := j.Published(ctx, source)
 	if err != nil {
 		return err
@@ -33,7 +33,7 @@ func (j *Journal) BecomeReplicaOf(ctx context.Context, source, own int) error {
 		if err := j.put(ctx, tx, markTable, "origin, slot", "epoch = new(epoch), seq = new(seq), chain = new(chain)", marks); err != nil {
 			return err
 		}
-		for _, rows := range []string{"lockstep_published", "lockstep_ack", "lockstep_offset WHERE origin < 0"} {
+		for _, rows := range []string{"lockstep_published", "lockstep_ack", "lockstep_offset WHERE origin < 0 AND NOT (" + positionRows + ")"} {
 			if _, err := tx.ExecContext(ctx, "DELETE FROM "+rows); err != nil {
 				return err
 			}

@@ -22,6 +22,12 @@ import (
 // interrupted can begin again. It is not safe for concurrent use.
 type Seeding struct {
 	j     *Journal
+	parts []*databaseSeeding
+}
+
+// databaseSeeding is a Seeding's work in one database.
+type databaseSeeding struct {
+	j     *database
 	own   int
 	seals map[int][]slot.Seal
 	// ends has the goal by origin and slot.
@@ -33,17 +39,20 @@ type Seeding struct {
 }
 
 // SeedUnfinished reports whether a seed has begun and not finished.
-func (j *Journal) SeedUnfinished(ctx context.Context) (bool, error) {
+func (j *database) SeedUnfinished(ctx context.Context) (bool, error) {
 	parts, err := j.Offsets(ctx, identityOrigin)
 	return parts[partSeeding] != 0, err
 }
 
 // BeginSeed moves the events past forced seals to the divergence record. seals has all of the arbiter's, oldest first.
 // They must be read after the goal, and the source must not have been failed over by then.
-func (j *Journal) BeginSeed(ctx context.Context, own int, goal SeedState, seals map[int][]slot.Seal) (*Seeding, error) {
-	s := &Seeding{j: j, own: own, seals: seals, ends: map[int]map[int]Mark{}, open: map[txn.Gid]bool{}, carried: map[txn.Gid][]SeedRow{}}
+func (j *database) BeginSeed(ctx context.Context, own int, goal SeedState, seals map[int][]slot.Seal) (*databaseSeeding, error) {
+	s := &databaseSeeding{j: j, own: own, seals: seals, ends: map[int]map[int]Mark{}, open: map[txn.Gid]bool{}, carried: map[txn.Gid][]SeedRow{}}
 	unapplied := map[[2]int]uint64{}
 	for _, end := range goal.Ends {
+		if !j.has(end.Slot) {
+			continue
+		}
 		if err := s.aimAt(end); err != nil {
 			return nil, err
 		}
@@ -64,12 +73,12 @@ func (j *Journal) BeginSeed(ctx context.Context, own int, goal SeedState, seals 
 	return s, s.write(ctx, func(tx *sql.Tx, _ []*Mark) error { return s.setUnfinished(ctx, tx, 1) })
 }
 
-func (s *Seeding) setUnfinished(ctx context.Context, tx *sql.Tx, value int64) error {
+func (s *databaseSeeding) setUnfinished(ctx context.Context, tx *sql.Tx, value int64) error {
 	return s.j.put(ctx, tx, offsetColumns, "origin, part", "next_offset = new(next_offset)", [][]any{{identityOrigin, partSeeding, value}})
 }
 
 // aimAt gives a position without an epoch the lowest possible one. A later cut would otherwise take it back to an old seal.
-func (s *Seeding) aimAt(end Mark) error {
+func (s *databaseSeeding) aimAt(end Mark) error {
 	if end.Epoch != 0 && past(s.seals[end.Slot], &record.Event{Epoch: end.Epoch, Head: end.Head}) != nil {
 		return fmt.Errorf("the source has not cut slot %d back to its seal yet", end.Slot)
 	}
@@ -86,13 +95,13 @@ func (s *Seeding) aimAt(end Mark) error {
 }
 
 // eachForced visits each slot's forced seals in order.
-func (s *Seeding) eachForced(slotsAtOnce int, visit func(n int, seal *slot.Seal) error) error {
+func (s *databaseSeeding) eachForced(slotsAtOnce int, visit func(n int, seal *slot.Seal) error) error {
 	var slots errgroup.Group
 	slots.SetLimit(slotsAtOnce)
 	for n := range slot.Count {
 		slots.Go(func() error {
 			for _, seal := range s.seals[n] {
-				if !seal.Forced || slot.Overtaken(s.seals[n], seal) {
+				if !s.j.has(n) || !seal.Forced || slot.Overtaken(s.seals[n], seal) {
 					continue
 				}
 				if err := visit(n, &seal); err != nil {
@@ -105,7 +114,7 @@ func (s *Seeding) eachForced(slotsAtOnce int, visit func(n int, seal *slot.Seal)
 	return slots.Wait()
 }
 
-func (s *Seeding) cutAt(ctx context.Context, n int, seal *slot.Seal) error {
+func (s *databaseSeeding) cutAt(ctx context.Context, n int, seal *slot.Seal) error {
 	if !s.includes(n, uint64(seal.Epoch), seal.Seq) {
 		return fmt.Errorf("the source has not reached the seal of slot %d at epoch %d yet", n, seal.Epoch)
 	}
@@ -117,12 +126,12 @@ func (s *Seeding) cutAt(ctx context.Context, n int, seal *slot.Seal) error {
 }
 
 // includes reports whether an event is at or before the goal.
-func (s *Seeding) includes(n int, epoch, seq uint64) bool {
+func (s *databaseSeeding) includes(n int, epoch, seq uint64) bool {
 	return seq <= s.ends[slot.Epoch(epoch).Region()][n].Head.Seq
 }
 
 // write runs an SQL transaction that has locked the watermarks of the goal's chains.
-func (s *Seeding) write(ctx context.Context, work func(*sql.Tx, []*Mark) error) error {
+func (s *databaseSeeding) write(ctx context.Context, work func(*sql.Tx, []*Mark) error) error {
 	err := s.j.retry(ctx, func(int) error {
 		return s.j.inTx(ctx, func(tx *sql.Tx) error {
 			var locked []*Mark
@@ -147,10 +156,10 @@ func (s *Seeding) write(ctx context.Context, work func(*sql.Tx, []*Mark) error) 
 
 // Finish raises the positions to the goal, including the applied ones. The participants must have every effect up to there.
 // latest is the source's state after its last page. Trim deletes a carry before its row, so Add has seen the rows of its carries.
-func (s *Seeding) Finish(ctx context.Context, latest SeedState) error {
+func (s *databaseSeeding) Finish(ctx context.Context, latest SeedState) error {
 	for _, raw := range latest.Overrulings {
 		committed, err := record.Decode(raw)
-		if err == nil {
+		if err == nil && s.j.has(slotOfGid(committed.State.Gid)) {
 			err = s.j.Overrule(ctx, committed)
 		}
 		if err != nil {
@@ -191,7 +200,7 @@ func (s *Seeding) Finish(ctx context.Context, latest SeedState) error {
 	})
 }
 
-func (s *Seeding) advance(ctx context.Context, tx *sql.Tx, marks []*Mark) error {
+func (s *databaseSeeding) advance(ctx context.Context, tx *sql.Tx, marks []*Mark) error {
 	var received, published, applied [][]any
 	for _, m := range marks {
 		end := s.ends[m.Origin][m.Slot]

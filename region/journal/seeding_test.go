@@ -96,7 +96,7 @@ func TestARepeatedCutKeepsThePositionOfAnExpiredLaterEpoch(t *testing.T) {
 func TestAHandBackThatASeedOvertakesLowersNoPosition(t *testing.T) {
 	onEach(t, func(t *testing.T, url string) {
 		ctx, j, f := t.Context(), open(t, url), forcedAt(4)
-		j.own.Store(2)
+		j.all[0].own.Store(2)
 		end := Mark{Origin: 2, Slot: f.n, Epoch: 302, Head: f.again[len(f.again)-1].Head}
 		goal := SeedState{Ends: []Mark{end}}
 		s, err := j.BeginSeed(ctx, 2, goal, map[int][]slot.Seal{f.n: {f.seal}})

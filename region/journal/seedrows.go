@@ -17,7 +17,7 @@ import (
 // This file merges a seed's transactions with those that the journal has.
 
 // Add stores a page of the source's rows as they were at the goal. Replication brings the later events.
-func (s *Seeding) Add(ctx context.Context, page []SeedRow) error {
+func (s *databaseSeeding) Add(ctx context.Context, page []SeedRow) error {
 	var rows []SeedRow
 	for _, r := range page {
 		isFinished := r.Finish.Seq != 0 && s.includes(r.Slot, r.FinishEpoch, r.Finish.Seq)
@@ -39,7 +39,7 @@ func (s *Seeding) Add(ctx context.Context, page []SeedRow) error {
 	return s.write(ctx, func(tx *sql.Tx, _ []*Mark) error { return s.putRows(ctx, tx, rows) })
 }
 
-func (s *Seeding) putRows(ctx context.Context, tx *sql.Tx, rows []SeedRow) error {
+func (s *databaseSeeding) putRows(ctx context.Context, tx *sql.Tx, rows []SeedRow) error {
 	present, err := s.rowsHere(ctx, tx, rows)
 	if err != nil {
 		return err
@@ -71,7 +71,7 @@ func (s *Seeding) putRows(ctx context.Context, tx *sql.Tx, rows []SeedRow) error
 	return s.j.put(ctx, tx, "lockstep_journal ("+columns+", body)", "gid", "", inserts)
 }
 
-func (s *Seeding) rowsHere(ctx context.Context, tx *sql.Tx, wanted []SeedRow) (_ map[txn.Gid]*engine.Row, err error) {
+func (s *databaseSeeding) rowsHere(ctx context.Context, tx *sql.Tx, wanted []SeedRow) (_ map[txn.Gid]*engine.Row, err error) {
 	gids := make([][]byte, len(wanted))
 	for i := range wanted {
 		gids[i] = []byte(wanted[i].Gid)
@@ -95,7 +95,7 @@ func (s *Seeding) rowsHere(ctx context.Context, tx *sql.Tx, wanted []SeedRow) (_
 
 // expired returns the carries and open decisions of the transactions that the source has finished and forgotten.
 // A failover to this region would run them again. kept has the source's carries.
-func (s *Seeding) expired(ctx context.Context, kept []record.Event) ([]record.Event, error) {
+func (s *databaseSeeding) expired(ctx context.Context, kept []record.Event) ([]record.Event, error) {
 	isKept := map[position]bool{}
 	for i := range kept {
 		isKept[positionOf(&kept[i])] = true
@@ -121,7 +121,7 @@ func (s *Seeding) expired(ctx context.Context, kept []record.Event) ([]record.Ev
 }
 
 // setAside moves events to the divergence record, as settled.
-func (s *Seeding) setAside(ctx context.Context, tx *sql.Tx, events []record.Event) error {
+func (s *databaseSeeding) setAside(ctx context.Context, tx *sql.Tx, events []record.Event) error {
 	var rows [][]any
 	now := time.Now().UnixMilli()
 	for _, e := range events {

@@ -39,7 +39,7 @@ type SeedRow struct {
 }
 
 // SeedState reads the state of the journal of the region with the index own.
-func (j *Journal) SeedState(ctx context.Context, own int) (state SeedState, _ error) {
+func (j *database) SeedState(ctx context.Context, own int) (state SeedState, _ error) {
 	received, receivedErr := j.Marks(ctx)
 	published, publishedErr := j.Published(ctx, own)
 	state.Ends = slices.DeleteFunc(slices.Concat(received, published), func(m Mark) bool { return m.Head.Seq == 0 })
@@ -56,7 +56,7 @@ func (j *Journal) SeedState(ctx context.Context, own int) (state SeedState, _ er
 	return state, nil
 }
 
-func (j *Journal) carriesAndSeals(ctx context.Context) (events []record.Event, _ error) {
+func (j *database) carriesAndSeals(ctx context.Context) (events []record.Event, _ error) {
 	err := j.eachRow(ctx, "SELECT slot, seq, kind, epoch, chain, gid, body FROM lockstep_event", nil, func(rows *sql.Rows) error {
 		var e record.Event
 		var chain, gid []byte
@@ -70,10 +70,10 @@ func (j *Journal) carriesAndSeals(ctx context.Context) (events []record.Event, _
 }
 
 // SeedRows returns the next page of rows after an id, in order. It is empty at the end.
-func (j *Journal) SeedRows(ctx context.Context, after int64) (page []SeedRow, _ error) {
+func (j *database) SeedRows(ctx context.Context, after int64) (page []SeedRow, _ error) {
 	size := 0
-	err := j.eachRow(ctx, selectRow+"WHERE id > ? ORDER BY id LIMIT ?", []any{after, seedPageRows}, func(rows *sql.Rows) error {
-		if size > seedPageBytes {
+	err := j.eachRow(ctx, selectRow+"WHERE id > ? ORDER BY id LIMIT ?", []any{j.localID(after), seedPageRows / j.count}, func(rows *sql.Rows) error {
+		if size > seedPageBytes/j.count {
 			return nil
 		}
 		var s stored
@@ -87,7 +87,7 @@ func (j *Journal) SeedRows(ctx context.Context, after int64) (page []SeedRow, _ 
 			s.row.Progress = s.summary
 		}
 		size += len(s.row.Closed) + len(s.row.Progress)
-		page = append(page, SeedRow{Row: s.row, ID: s.id, Trimmed: s.body == 0})
+		page = append(page, SeedRow{Row: s.row, ID: j.globalID(s.id), Trimmed: s.body == 0})
 		return nil
 	})
 	if err != nil {

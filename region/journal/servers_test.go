@@ -35,7 +35,7 @@ func server(t testing.TB, raw string) *sql.DB {
 	if err != nil {
 		t.Fatal(err)
 	}
-	j := &Journal{}
+	j := &database{}
 	if a.postgres != nil {
 		err = j.openPostgres(context.Background(), a)
 	} else {
@@ -301,7 +301,7 @@ func TestAsynchronousCommitIsSwitchedOn(t *testing.T) {
 	}
 	for options, want := range map[string]string{"": "on", "&durability=server": "off"} {
 		var got string
-		if err := open(t, raw+options).write.QueryRow("SHOW synchronous_commit").Scan(&got); err != nil || got != want {
+		if err := open(t, raw+options).all[0].write.QueryRow("SHOW synchronous_commit").Scan(&got); err != nil || got != want {
 			t.Errorf("%q: synchronous_commit is %s, %v", options, got, err)
 		}
 	}
@@ -312,7 +312,7 @@ func TestDeadlocksAreRetried(t *testing.T) {
 	onServers(t, func(t *testing.T, raw string) {
 		j := open(t, raw)
 		n := 0
-		err := j.retry(context.Background(), func(int) error {
+		err := j.all[0].retry(context.Background(), func(int) error {
 			if n++; n < 4 {
 				return deadlock(t, j)
 			}
@@ -322,7 +322,7 @@ func TestDeadlocksAreRetried(t *testing.T) {
 			t.Fatalf("%d attempts, %v", n, err)
 		}
 		n = 0
-		if err := j.retry(context.Background(), func(int) error { n++; return errors.New("other") }); err == nil || n != 1 {
+		if err := j.all[0].retry(context.Background(), func(int) error { n++; return errors.New("other") }); err == nil || n != 1 {
 			t.Fatalf("%d attempts, %v", n, err)
 		}
 	})
@@ -333,12 +333,12 @@ func deadlock(t *testing.T, j *Journal) error {
 	rows := payments("d", 2)
 	mustAppend(t, j, rows...)
 	lock := func(tx *sql.Tx, i int) error {
-		_, err := tx.Exec(j.d.bind("UPDATE lockstep_journal SET slot = slot + 1 WHERE gid = ?"), []byte(rows[i].Gid))
+		_, err := tx.Exec(j.all[0].d.bind("UPDATE lockstep_journal SET slot = slot + 1 WHERE gid = ?"), []byte(rows[i].Gid))
 		return err
 	}
 	var txs [2]*sql.Tx
 	for i := range txs {
-		tx, err := j.write.Begin()
+		tx, err := j.all[0].write.Begin()
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -384,7 +384,7 @@ func TestABatchThatCannotBeWrittenHoldsUpNoOther(t *testing.T) {
 			}
 		}
 		stuck := next(held, 5)
-		hold, err := j.write.BeginTx(ctx, nil)
+		hold, err := j.all[0].write.BeginTx(ctx, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -394,7 +394,7 @@ func TestABatchThatCannotBeWrittenHoldsUpNoOther(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if _, err := hold.ExecContext(ctx, j.d.bind("UPDATE lockstep_watermark SET updated_at = 1 WHERE origin = 2 AND slot = ?"), stuck.Events[0].Slot); err != nil {
+		if _, err := hold.ExecContext(ctx, j.all[0].d.bind("UPDATE lockstep_watermark SET updated_at = 1 WHERE origin = 2 AND slot = ?"), stuck.Events[0].Slot); err != nil {
 			t.Fatal(err)
 		}
 		var others sync.WaitGroup
@@ -408,9 +408,9 @@ func TestABatchThatCannotBeWrittenHoldsUpNoOther(t *testing.T) {
 					t.Fatalf("the blocked batch occupied the shared queue until it ended: %v", err)
 				case <-time.After(10 * time.Millisecond):
 				}
-				a.turns.mu.Lock()
-				busy = a.turns.running
-				a.turns.mu.Unlock()
+				a.parts[0].turns.mu.Lock()
+				busy = a.parts[0].turns.running
+				a.parts[0].turns.mu.Unlock()
 			}
 			for part := range makers {
 				if part == held {

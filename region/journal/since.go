@@ -34,7 +34,7 @@ type Since struct {
 }
 
 // Since reads what has come to the chains of origin own past heads. Without heads it is what is published, and nothing is late.
-func (j *Journal) Since(ctx context.Context, own int, heads *Heads, before int64) (*Since, error) {
+func (j *database) Since(ctx context.Context, own int, heads *Heads, before int64) (*Since, error) {
 	// The note is read first: all up to it was in the journal then, and what is missing now is no gap that will be closed.
 	published, err := j.Published(ctx, own)
 	if err != nil {
@@ -75,8 +75,8 @@ func (j *Journal) Since(ctx context.Context, own int, heads *Heads, before int64
 }
 
 // moved are the slots that may have something past heads: their note is past them, or something is past their note, or they have none.
-func (j *Journal) moved(ctx context.Context, own int, published []Mark, heads *Heads) (out []int, err error) {
-	unread, err := j.Unread(ctx, own)
+func (j *database) moved(ctx context.Context, own int, published []Mark, heads *Heads) (out []int, err error) {
+	unread, err := j.UnreadIn(ctx, own, 1, []int{0})
 	if err != nil {
 		return nil, err
 	}
@@ -88,7 +88,7 @@ func (j *Journal) moved(ctx context.Context, own int, published []Mark, heads *H
 		still[n] = false
 	}
 	for n := range still {
-		if !still[n] {
+		if !still[n] && j.has(n) {
 			out = append(out, n)
 		}
 	}
@@ -96,7 +96,7 @@ func (j *Journal) moved(ctx context.Context, own int, published []Mark, heads *H
 }
 
 // since is Since of some slots.
-func (j *Journal) since(ctx context.Context, own int, slots []int, before int64, noted *[slot.Count]uint64, out *Since) error {
+func (j *database) since(ctx context.Context, own int, slots []int, before int64, noted *[slot.Count]uint64, out *Since) error {
 	type event struct {
 		seq uint64
 		at  int64 // of a finish, unix ms; 0 of all others

@@ -30,7 +30,7 @@ type spanEvents struct {
 	err error
 }
 
-func (j *Journal) readSpans(ctx context.Context, spans []Span) ([]spanEvents, error) {
+func (j *database) readSpans(ctx context.Context, spans []Span) ([]spanEvents, error) {
 	atOnce := 128 // SQLite allows 500 terms in a compound SELECT, and a span needs three.
 	if j.d.numbered {
 		atOnce = slot.Count
@@ -64,7 +64,7 @@ func (j *Journal) readSpans(ctx context.Context, spans []Span) ([]spanEvents, er
 }
 
 // selectSpans returns selectChain for each span, with the span's position as the first column.
-func (j *Journal) selectSpans(spans []Span) (string, []any) {
+func (j *database) selectSpans(spans []Span) (string, []any) {
 	chain := strings.TrimSuffix(selectChain, "ORDER BY seq")
 	filled := func(values ...any) string {
 		query := chain
@@ -92,7 +92,7 @@ func (j *Journal) selectSpans(spans []Span) (string, []any) {
 	return query, []any{columns[0], columns[1], columns[2], columns[3]}
 }
 
-func (j *Journal) eachRow(ctx context.Context, query string, args []any, visit func(*sql.Rows) error) (err error) {
+func (j *database) eachRow(ctx context.Context, query string, args []any, visit func(*sql.Rows) error) (err error) {
 	rows, err := j.read.QueryContext(ctx, j.d.bind(query), args...)
 	if err != nil {
 		return err

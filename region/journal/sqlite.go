@@ -74,7 +74,7 @@ func sqliteCode(err error) int {
 	return 0
 }
 
-func (j *Journal) openSQLite(ctx context.Context, a *address) error {
+func (j *database) openSQLite(ctx context.Context, a *address) error {
 	j.d = sqliteDialect
 	if dir := filepath.Dir(a.file); dir != "." {
 		if err := os.MkdirAll(dir, 0o700); err != nil {
@@ -117,7 +117,7 @@ func (j *Journal) openSQLite(ctx context.Context, a *address) error {
 	return nil
 }
 
-func (j *Journal) prepareSQLite(ctx context.Context) (err error) {
+func (j *database) prepareSQLite(ctx context.Context) (err error) {
 	if j.insert, err = j.write.PrepareContext(ctx, sqliteInsert); err != nil {
 		return err
 	}
@@ -125,7 +125,7 @@ func (j *Journal) prepareSQLite(ctx context.Context) (err error) {
 	return err
 }
 
-func insertSQLite(ctx context.Context, j *Journal, rows []*engine.Row) error {
+func insertSQLite(ctx context.Context, j *database, rows []*engine.Row) error {
 	tx, err := j.write.BeginTx(ctx, nil)
 	if err != nil {
 		return err
@@ -137,7 +137,7 @@ func insertSQLite(ctx context.Context, j *Journal, rows []*engine.Row) error {
 	return tx.Commit()
 }
 
-func sqliteRows(ctx context.Context, j *Journal, tx *sql.Tx, rows []*engine.Row) error {
+func sqliteRows(ctx context.Context, j *database, tx *sql.Tx, rows []*engine.Row) error {
 	// A context that can end costs a goroutine per statement: it is looked at between statements instead.
 	quiet := context.WithoutCancel(ctx)
 	insert := tx.StmtContext(quiet, j.insert)
@@ -155,7 +155,7 @@ func sqliteRows(ctx context.Context, j *Journal, tx *sql.Tx, rows []*engine.Row)
 
 // emptySQLite deletes rows and inserts them again without bodies. A row that an UPDATE makes shorter (or a REPLACE, which
 // does the same) leaves a hole in its page, which no later row can use as ids ascend; a DELETE lets SQLite free the page.
-func emptySQLite(ctx context.Context, j *Journal, summary, where string, args []any) (int64, error) {
+func emptySQLite(ctx context.Context, j *database, summary, where string, args []any) (int64, error) {
 	tx, err := j.write.BeginTx(ctx, nil)
 	if err != nil {
 		return 0, err

@@ -13,7 +13,7 @@ const expired = "body = 1 AND finished_at < ?" + keepUnread
 
 // summarize replaces the bodies of up to limit expired rows with their summaries, so that a reused key is still detected.
 // A summary goes into the progress column, which older releases ignore in a trimmed row.
-func (j *Journal) summarize(ctx context.Context, before int64, limit int) (int64, error) {
+func (j *database) summarize(ctx context.Context, before int64, limit int) (int64, error) {
 	ids, summaries, err := j.expiredSummaries(ctx, before, limit)
 	if err != nil || len(ids) == 0 {
 		return 0, err
@@ -25,7 +25,7 @@ func (j *Journal) summarize(ctx context.Context, before int64, limit int) (int64
 }
 
 // expiredSummaries returns the ids of expired rows, and each id followed by its row's summary.
-func (j *Journal) expiredSummaries(ctx context.Context, before int64, limit int) (ids, summaries []any, err error) {
+func (j *database) expiredSummaries(ctx context.Context, before int64, limit int) (ids, summaries []any, err error) {
 	rows, err := j.read.QueryContext(ctx, j.d.bind(selectRow+"WHERE "+expired+" ORDER BY finished_at LIMIT ?"), before, limit)
 	if err != nil {
 		return nil, nil, fmt.Errorf("read expired rows: %w", err)

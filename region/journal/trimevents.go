@@ -10,7 +10,7 @@ import (
 const keepCarried = " AND NOT EXISTS (SELECT 1 FROM lockstep_event e WHERE e.slot = lockstep_journal.slot AND e.kind = 3 AND e.gid = lockstep_journal.gid)"
 
 // trimEvents applies Trim's two cutoffs to carry events and settled divergence. Seals are kept: they order a slot's epochs.
-func (j *Journal) trimEvents(ctx context.Context, bodies, rows int64, limit int) (int, error) {
+func (j *database) trimEvents(ctx context.Context, bodies, rows int64, limit int) (int, error) {
 	const (
 		eventKey = "origin, slot, seq"
 		// The scalar subquery makes every database start from the few events, not from the many transactions.

@@ -48,7 +48,7 @@ func (j *Journal) AnyUnfinished(ctx context.Context, slots []int) (map[int]bool,
 }
 
 // DecidedBefore gives the transactions of slots that were decided before a time (unix ms) and are not finished here.
-func (j *Journal) DecidedBefore(ctx context.Context, slots []int, before int64) (out []txn.Gid, err error) {
+func (j *database) DecidedBefore(ctx context.Context, slots []int, before int64) (out []txn.Gid, err error) {
 	for part := range slices.Chunk(slots, slotsAtOnce) {
 		args := make([]any, len(part), len(part)+1)
 		for i, n := range part {
@@ -73,7 +73,7 @@ func (j *Journal) DecidedBefore(ctx context.Context, slots []int, before int64) 
 }
 
 // UnfinishedIn is Unfinished for many slots, with two statements. A slot with an unreadable record is in damaged and not in left.
-func (j *Journal) UnfinishedIn(ctx context.Context, slots []int) (left map[int][]Left, damaged map[int]error, err error) {
+func (j *database) UnfinishedIn(ctx context.Context, slots []int) (left map[int][]Left, damaged map[int]error, err error) {
 	if len(slots) == 0 {
 		return nil, nil, nil
 	}

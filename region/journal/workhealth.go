@@ -39,7 +39,7 @@ func (w *work) begin() (end func()) {
 }
 
 // SlowWrites is Stall while real writes are slow, which a probe may not show. It returns "" otherwise.
-func (j *Journal) SlowWrites() string {
+func (j *database) SlowWrites() string {
 	if j.work.overdue.Load() > 0 || time.Since(time.UnixMilli(j.work.overdueMillis.Load())) < 2*slowWrite {
 		return j.Stall()
 	}
@@ -47,13 +47,13 @@ func (j *Journal) SlowWrites() string {
 }
 
 // Stall returns what the server has recently waited for, or "". It asks in the background, so call it repeatedly while writes fail.
-func (j *Journal) Stall() string {
+func (j *database) Stall() string {
 	queries := map[*dialect]workhealth.StallQuery{postgresDialect: workhealth.PostgresStall, mysqlDialect: workhealth.MySQLStall}
 	return j.work.stall.Cause(j.read, queries[j.d], 0)
 }
 
 // Fault returns nil unless the server keeps rejecting this region's transactions, or those of the others.
-func (j *Journal) Fault() *workhealth.Fault {
+func (j *database) Fault() *workhealth.Fault {
 	return cmp.Or(j.work.appends.Fault(), j.work.applies.Fault())
 }
 
@@ -74,7 +74,7 @@ func tableWithTakenID(err error) string {
 const sequenceMargin = 100_000
 
 // advanceSequence moves a table's sequence past its highest id, if it is behind.
-func (j *Journal) advanceSequence(ctx context.Context, table string) error {
+func (j *database) advanceSequence(ctx context.Context, table string) error {
 	sequence := "pg_get_serial_sequence('" + table + "', 'id')"
 	statement := fmt.Sprintf("SELECT setval(%[1]s, highest + %[2]d) FROM (SELECT max(id) AS highest FROM %[3]s) t WHERE highest > coalesce(pg_sequence_last_value(%[1]s), 0)",
 		sequence, sequenceMargin, table)
@@ -91,7 +91,7 @@ func (j *Journal) advanceSequence(ctx context.Context, table string) error {
 
 // AdvanceSequences repairs the sequences that are behind their tables. New rows would otherwise get the ids of trimmed ones, and be listed as old.
 // It does nothing without the privilege for that.
-func (j *Journal) AdvanceSequences(ctx context.Context) error {
+func (j *database) AdvanceSequences(ctx context.Context) error {
 	if j.d != postgresDialect {
 		return nil
 	}

@@ -13,7 +13,7 @@ func TestASequenceThatWasNotCopiedIsAdvanced(t *testing.T) {
 	j := open(t, databases["postgres"](t))
 	run := func(statement string) {
 		t.Helper()
-		if _, err := j.write.ExecContext(t.Context(), statement); err != nil {
+		if _, err := j.all[0].write.ExecContext(t.Context(), statement); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -29,7 +29,7 @@ func TestASequenceThatWasNotCopiedIsAdvanced(t *testing.T) {
 	newest := payments("newest", 1)
 	mustAppend(t, j, newest...)
 	var gid string
-	if err := j.read.QueryRowContext(t.Context(), "SELECT gid FROM lockstep_journal ORDER BY id DESC LIMIT 1").Scan(&gid); err != nil || gid != string(newest[0].Gid) {
+	if err := j.all[0].read.QueryRowContext(t.Context(), "SELECT gid FROM lockstep_journal ORDER BY id DESC LIMIT 1").Scan(&gid); err != nil || gid != string(newest[0].Gid) {
 		t.Errorf("the highest id is that of %q: %v", gid, err)
 	}
 }
@@ -37,7 +37,7 @@ func TestASequenceThatWasNotCopiedIsAdvanced(t *testing.T) {
 func TestAJournalThatRejectsAppendsHasAFaultAlthoughItsProbePasses(t *testing.T) {
 	onEach(t, func(t *testing.T, address string) {
 		j := open(t, address)
-		if _, err := j.write.ExecContext(t.Context(), "ALTER TABLE lockstep_journal RENAME COLUMN progress TO renamed"); err != nil {
+		if _, err := j.all[0].write.ExecContext(t.Context(), "ALTER TABLE lockstep_journal RENAME COLUMN progress TO renamed"); err != nil {
 			t.Fatal(err)
 		}
 		for end := time.Now().Add(time.Minute); j.Fault() == nil; time.Sleep(200 * time.Millisecond) {
@@ -59,7 +59,7 @@ func TestSlowAppendsAreExplainedAlthoughTheProbePasses(t *testing.T) {
 		"CREATE FUNCTION slow() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(4); RETURN NULL; END'",
 		"CREATE TRIGGER slow AFTER INSERT ON lockstep_journal EXECUTE FUNCTION slow()",
 	} {
-		_, err := j.write.ExecContext(t.Context(), statement)
+		_, err := j.all[0].write.ExecContext(t.Context(), statement)
 		succeed(t, err)
 	}
 	appended := make(chan error, 1)

@@ -16,7 +16,7 @@ var writeLimits = sqlconn.Limits{Idle: 2 * turnShared, LockWait: turnShared}
 const awaitStandby = "SELECT 1 FROM lockstep_journal_version WHERE pg_current_xact_id_if_assigned() IS NULL LIMIT 1 FOR KEY SHARE"
 
 // inTx runs work in a transaction. On nil, a synchronous standby has everything that work has written or found.
-func (j *Journal) inTx(ctx context.Context, work func(*sql.Tx) error) (err error) {
+func (j *database) inTx(ctx context.Context, work func(*sql.Tx) error) (err error) {
 	tx := &sqlconn.Tx{}
 	if j.d.numbered {
 		tx, err = sqlconn.BeginPostgres(ctx, j.write, nil, writeLimits)

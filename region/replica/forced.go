@@ -72,10 +72,7 @@ func boundOf(n int, seal slot.Seal) eventlog.Bound {
 
 // bounds gives the cuts of the own chains, for the publisher.
 func (s *Service) bounds(ctx context.Context) ([]eventlog.Bound, error) {
-	cuts, err := s.cfg.Journal.Cuts(ctx, s.cfg.Index)
-	if err != nil {
-		return nil, err
-	}
+	cuts, err := s.cfg.Journal.Cuts(ctx, s.cfg.Index) // After a partial error, it has the other databases' cuts.
 	var out []eventlog.Bound
 	s.mu.Lock()
 	for n, seal := range cuts {
@@ -85,7 +82,7 @@ func (s *Service) bounds(ctx context.Context) ([]eventlog.Bound, error) {
 		}
 	}
 	s.mu.Unlock()
-	return out, nil
+	return out, err
 }
 
 // ofOurs leaves out what a peer has of an own chain past a cut that is not what the journal has: it has not heard of the cut.

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -32,6 +33,7 @@ const (
 func (s *Service) Mount(mux *http.ServeMux) {
 	mux.HandleFunc("GET /v1/region/events", s.ownDeployment(s.serveEvents))
 	mux.HandleFunc("GET /v1/region/heads", s.ownDeployment(s.serveHeads))
+	mux.HandleFunc("GET "+ReceivedPath, s.ownDeployment(s.serveHeads))
 	mux.HandleFunc("POST /v1/region/freeze", s.serveFreeze)
 	mux.HandleFunc("GET /v1/region/exposure", s.serveExposure)
 	mux.HandleFunc("GET /v1/region/divergence", s.serveDivergence)
@@ -146,13 +148,15 @@ func decodeAnswer(b []byte) (*answer, error) {
 func (s *Service) serveHeads(w http.ResponseWriter, req *http.Request) {
 	a := &answer{live: s.cfg.Live(), heads: map[int][]eventlog.Head{}}
 	a.live.Unpublished += s.pub.Unpublished()
-	published, err := s.cfg.Journal.PollPublished(req.Context(), s.cfg.Index)
-	var marks []journal.Mark
-	if err == nil {
-		marks, err = s.cfg.Journal.PollMarks(req.Context())
-	}
-	if err != nil {
+	published, publishedErr := s.cfg.Journal.PollPublished(req.Context(), s.cfg.Index)
+	marks, marksErr := s.cfg.Journal.PollMarks(req.Context())
+	// A peer takes the heads as complete when it checks its stores. After a 503 it asks ReceivedPath, which only acknowledges events.
+	switch err := cmp.Or(publishedErr, marksErr); {
+	case slot.UnlessPartial(err) != nil:
 		http.Error(w, err.Error(), http.StatusInternalServerError)
+		return
+	case err != nil && req.URL.Path != ReceivedPath:
+		http.Error(w, err.Error(), http.StatusServiceUnavailable)
 		return
 	}
 	for _, m := range slices.Concat(published, marks) {
@@ -259,13 +263,13 @@ func (s *Service) acknowledged(ctx context.Context, peer int, heads []eventlog.H
 	if len(news) == 0 {
 		return nil
 	}
-	if err := s.cfg.Journal.Acknowledge(ctx, s.cfg.Index, peer, news); err != nil {
-		return err
-	}
+	err := s.cfg.Journal.Acknowledge(ctx, s.cfg.Index, peer, news)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for n, seq := range news {
-		s.acks[peer][n] = seq
+		if slot.ErrorFor(err, n) == nil {
+			s.acks[peer][n] = seq
+		}
 	}
-	return nil
+	return err
 }

@@ -41,6 +41,8 @@ const (
 type puller struct {
 	// isOutdated makes it start again from the journal's watermarks.
 	isOutdated bool
+	// into has the databases that it writes. It skips the other slots.
+	into *journal.Journal
 
 	s      *Service
 	o      *origin
@@ -80,8 +82,8 @@ type lane struct {
 	backlog uint64
 }
 
-// pull runs a puller while the partition is this process's.
-func (s *Service) pull(ctx context.Context, o *origin, part int) {
+// pullInto runs a puller while the partition is this process's. It reports the result of each step.
+func (s *Service) pullInto(ctx context.Context, o *origin, part int, into *journal.Journal, report func(isCurrent bool, err error)) {
 	fails := 0
 	for ctx.Err() == nil {
 		if !s.cfg.Mine(part) {
@@ -89,12 +91,15 @@ func (s *Service) pull(ctx context.Context, o *origin, part int) {
 			rest(ctx, 500*time.Millisecond)
 			continue
 		}
-		p := &puller{s: s, o: o, part: part, lanes: map[int]*lane{}, offset: -1}
+		p := &puller{s: s, o: o, part: part, into: into, lanes: map[int]*lane{}, offset: -1}
 		rewinds := o.rewinds.Load()
 		err := p.begin(ctx)
 		for err == nil && ctx.Err() == nil && s.cfg.Mine(part) && o.rewinds.Load() == rewinds && !p.isOutdated {
 			err = p.step(ctx)
 			fails = 0
+			if p.gatherUntil.IsZero() {
+				report(err == nil && p.atEnd && !p.waiting(), nil)
+			}
 		}
 		if p.reader != nil {
 			p.reader.close()
@@ -104,6 +109,7 @@ func (s *Service) pull(ctx context.Context, o *origin, part int) {
 			if fails == 1 || fails%20 == 0 {
 				s.log.Warn("a partition of another region's events cannot be read or applied", "origin", o.peer.Name, "partition", part, "attempt", fails, "err", err)
 			}
+			report(false, err)
 			rest(ctx, min(100*time.Millisecond<<min(fails-1, 5), 2*time.Second))
 		}
 	}
@@ -111,11 +117,11 @@ func (s *Service) pull(ctx context.Context, o *origin, part int) {
 
 // begin reads where to go on. What an earlier puller held in memory is read again or filled.
 func (p *puller) begin(ctx context.Context) error {
-	offsets, err := p.s.cfg.Journal.Offsets(ctx, p.o.peer.Index)
+	offsets, err := p.into.Offsets(ctx, p.o.peer.Index)
 	if err != nil {
 		return err
 	}
-	marks, err := p.s.cfg.Journal.Marks(ctx)
+	marks, err := p.into.Marks(ctx)
 	if err != nil {
 		return err
 	}
@@ -236,6 +242,7 @@ func (p *puller) take(messages []eventlog.Message) {
 	for i := range messages {
 		m := &messages[i]
 		switch {
+		case m.Event != nil && !p.into.Covers(m.Event.Slot), m.Poison != nil && !p.into.Covers(m.Poison.Slot):
 		case m.Event != nil:
 			if m.Offset < p.backlogEnd {
 				p.noteBacklog(m.Event)
@@ -244,7 +251,7 @@ func (p *puller) take(messages []eventlog.Message) {
 		case m.Beat != nil:
 			p.o.learn(m.Beat.Heads, &m.Beat.Live)
 			for _, h := range m.Beat.Heads {
-				if h.Slot%p.s.cfg.Partitions == p.part {
+				if h.Slot%p.s.cfg.Partitions == p.part && p.into.Covers(h.Slot) {
 					l := p.lane(h.Slot)
 					l.promise = max(l.promise, p.o.counts(h.Slot, h.Head.Seq))
 				}
@@ -355,7 +362,7 @@ func (p *puller) applyAll(ctx context.Context) error {
 
 // apply applies one batch and takes note of what became of it.
 func (p *puller) apply(ctx context.Context, b journal.Batch) (progress bool, err error) {
-	res, err := p.s.apply.Apply(ctx, b)
+	res, err := p.s.apply.In(p.into).Apply(ctx, b)
 	if err != nil {
 		return false, err
 	}
@@ -448,7 +455,7 @@ func (p *puller) lost(n int, now time.Time) uint64 {
 func (p *puller) fillAll(ctx context.Context) error {
 	now := time.Now()
 	for n := p.part; n < slot.Count; n += p.s.cfg.Partitions {
-		if p.lanes[n] == nil && p.lost(n, now) > 0 {
+		if p.lanes[n] == nil && p.into.Covers(n) && p.lost(n, now) > 0 {
 			p.lane(n)
 		}
 		if l := p.lanes[n]; l != nil && l.fails > 0 && p.o.appliedOf(n) > l.applied { // A seed has skipped the gap.

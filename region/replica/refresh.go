@@ -45,7 +45,7 @@ func (s *Service) Refresh(ctx context.Context) error {
 		committed[index] = o.committed()
 	}
 	marks, err := s.cfg.Journal.PollMarks(ctx)
-	if err != nil {
+	if slot.UnlessPartial(err) != nil {
 		return err
 	}
 	byOrigin := map[int][]journal.Mark{}
@@ -53,13 +53,18 @@ func (s *Service) Refresh(ctx context.Context) error {
 		byOrigin[m.Origin] = append(byOrigin[m.Origin], m)
 	}
 	for index, o := range origins {
+		for n := range committed[index] {
+			if slot.ErrorFor(err, n) != nil { // An unread watermark proves no loss.
+				committed[index][n] = position{}
+			}
+		}
 		if slots := o.rewind(committed[index], byOrigin[index]); slots > 0 {
 			s.apply.ForgetBounds()
 			s.log.Warn("the journal has lost events of another region; reading them again", "origin", o.peer.Name, "slots", slots)
 		}
 		o.settled(byOrigin[index])
 	}
-	return nil
+	return err
 }
 
 func (o *origin) committed() *[slot.Count]position {

@@ -18,6 +18,7 @@ import (
 	"crypto/tls"
 	"fmt"
 	"log/slog"
+	"maps"
 	"net/http"
 	"slices"
 	"sync"
@@ -217,7 +218,8 @@ func (s *Service) publisher() eventlog.PublisherConfig {
 			}
 			return j.SetPublished(ctx, marks)
 		},
-		Bounds: s.bounds,
+		Bounds:   s.bounds,
+		Readable: func(n int) bool { return j.CheckSlot(n) == nil },
 		Unread: func(ctx context.Context) ([]int, error) {
 			var mine []int
 			for n := range slot.Count {
@@ -246,7 +248,14 @@ func (s *Service) publishes(n int) bool {
 func (s *Service) Run(ctx context.Context) error {
 	var all sync.WaitGroup
 	defer all.Wait()
-	if !s.again(ctx, "prepare the journal for replication", s.prepare) {
+	databases := s.cfg.Journal.Databases()
+	prepared := make(chan bool, len(databases))
+	for _, db := range databases {
+		all.Go(func() {
+			prepared <- s.again(ctx, "prepare the journal for replication", func(ctx context.Context) error { return s.prepare(ctx, db) })
+		})
+	}
+	if !<-prepared { // One is enough. Preparing only adds missing rows, so it may follow other writes.
 		return nil
 	}
 	all.Go(func() { _ = s.pub.Run(ctx) })
@@ -282,12 +291,14 @@ func rest(ctx context.Context, d time.Duration) {
 }
 
 // prepare makes the rows that say how far is published and acknowledged: from now on Trim keeps what a peer lacks.
-func (s *Service) prepare(ctx context.Context) error {
-	marks := make([]journal.Mark, slot.Count)
+func (s *Service) prepare(ctx context.Context, db *journal.Journal) error {
+	var marks []journal.Mark
 	zero := map[int]uint64{}
-	for n := range marks {
-		marks[n] = journal.Mark{Origin: s.cfg.Index, Slot: n}
-		zero[n] = 0
+	for n := range slot.Count {
+		if db.Covers(n) {
+			marks = append(marks, journal.Mark{Origin: s.cfg.Index, Slot: n})
+			zero[n] = 0
+		}
 	}
 	if err := s.cfg.Journal.SetPublished(ctx, marks); err != nil {
 		return err
@@ -297,7 +308,7 @@ func (s *Service) prepare(ctx context.Context) error {
 			return err
 		}
 	}
-	acks, err := s.cfg.Journal.Acknowledged(ctx, s.cfg.Index)
+	acks, err := db.Acknowledged(ctx, s.cfg.Index)
 	if err != nil {
 		return err
 	}
@@ -308,7 +319,7 @@ func (s *Service) prepare(ctx context.Context) error {
 			s.log.Warn("the journal keeps events for a region that is no peer any more; if it is gone permanently, run lockstep region remove", "index", index)
 			continue
 		}
-		s.acks[index] = seqs
+		maps.Copy(s.acks[index], seqs)
 	}
 	return nil
 }

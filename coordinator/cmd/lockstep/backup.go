@@ -13,6 +13,8 @@ import (
 	"strings"
 	"time"
 
+	clientv3 "go.etcd.io/etcd/client/v3"
+
 	"github.com/lockstep-tx/lockstep/coordinator/auth"
 	"github.com/lockstep-tx/lockstep/coordinator/config"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
@@ -116,10 +118,37 @@ func (c *regionStores) settings(e *env) (*config.Config, error) {
 	if err := errors.Join(e.faults, c.Check()); err != nil {
 		return nil, usageError{fmt.Errorf("the configuration is invalid:\n%w", err)}
 	}
-	if len(c.EtcdClusters) > 0 {
-		return nil, usageError{errors.New("lockstep backup does not support a region with several etcd clusters; nothing was changed. See docs/scaling.md")}
-	}
 	return c.WithSecrets()
+}
+
+// etcdClusters are a region's external clusters, in order.
+type etcdClusters []*clientv3.Client
+
+func dialEtcdClusters(ctx context.Context, cfg *config.Config) (clients etcdClusters, _ error) {
+	clusters, _, err := cfg.Shards()
+	if err != nil || cfg.Embedded {
+		return nil, err
+	}
+	if clusters == nil {
+		clusters = [][]string{cfg.EtcdEndpoints}
+	}
+	for _, endpoints := range clusters {
+		one := *cfg
+		one.EtcdEndpoints = endpoints
+		client, err := services.Etcd(ctx, &one)
+		if err != nil {
+			return nil, errors.Join(err, clients.close())
+		}
+		clients = append(clients, client)
+	}
+	return clients, nil
+}
+
+func (c etcdClusters) close() (err error) {
+	for _, client := range c {
+		err = errors.Join(err, client.Close())
+	}
+	return err
 }
 
 func (c *regionStores) regions() *contextFile {
@@ -163,16 +192,18 @@ func (c *backupRegionCmd) Run(e *env) (err error) {
 	if err != nil {
 		return err
 	}
-	source := backup.Source{Region: cfg.Region, JournalURL: cfg.JournalAddress(), Participants: c.ParticipantDB, BarrierSchemas: c.BarrierSchema,
+	source := backup.Source{Region: cfg.Region, EtcdPrefix: cfg.EtcdPrefix, Journals: cfg.JournalAddresses(), Participants: c.ParticipantDB, BarrierSchemas: c.BarrierSchema,
 		Replicated: map[string]bool{}, SessionPooler: c.SessionPooler}
-	source.Etcd = func(ctx context.Context) (io.ReadCloser, error) { return c.embeddedSnapshot(ctx, e) }
-	if !cfg.Embedded {
-		etcd, dialErr := services.Etcd(e.ctx, cfg)
-		if dialErr != nil {
-			return dialErr
-		}
-		defer func() { err = errors.Join(err, etcd.Close()) }()
-		source.Etcd, source.EtcdPrefix = etcd.Snapshot, cfg.EtcdPrefix
+	clusters, err := dialEtcdClusters(e.ctx, cfg)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, clusters.close()) }()
+	for _, etcd := range clusters {
+		source.Etcd = append(source.Etcd, etcd.Snapshot)
+	}
+	if cfg.Embedded {
+		source.Etcd = append(source.Etcd, func(ctx context.Context) (io.ReadCloser, error) { return c.embeddedSnapshot(ctx, e) })
 	}
 	out := &linePrinter{e: e}
 	source.Method, source.Warn = backup.Method(c.PostgresMethod), func(text string) { out.line("warning: " + text) }

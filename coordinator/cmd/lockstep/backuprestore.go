@@ -11,7 +11,6 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/internal/backup"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/confinement"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/encryption"
-	"github.com/lockstep-tx/lockstep/coordinator/internal/services"
 )
 
 type restoreRegionCmd struct {
@@ -35,7 +34,7 @@ func (c *restoreRegionCmd) Run(e *env) error {
 		}
 	}
 	return c.fetch(e, backup.OfRegion, func(l *backup.Local) (err error) {
-		target := backup.Target{DataDir: cfg.DataDir, JournalURL: cfg.JournalAddress(), Participants: c.ParticipantDB, SessionPooler: c.SessionPooler}
+		target := backup.Target{DataDir: cfg.DataDir, Journals: cfg.JournalAddresses(), Participants: c.ParticipantDB, SessionPooler: c.SessionPooler}
 		mode, err := c.mode(e, &l.Manifest, &target)
 		if err == nil && mode == backup.Standalone {
 			err = c.mark(e, l, &target)
@@ -43,14 +42,12 @@ func (c *restoreRegionCmd) Run(e *env) error {
 		if err != nil {
 			return fmt.Errorf("%w; nothing was changed", err)
 		}
-		if !cfg.Embedded {
-			etcd, dialErr := services.Etcd(e.ctx, cfg)
-			if dialErr != nil {
-				return dialErr
-			}
-			defer func() { err = errors.Join(err, etcd.Close()) }()
-			target.Etcd = etcd
+		clusters, err := dialEtcdClusters(e.ctx, cfg)
+		if err != nil {
+			return err
 		}
+		defer func() { err = errors.Join(err, clusters.close()) }()
+		target.Etcd = clusters
 		if err := printManifest(e, &l.Manifest); err != nil {
 			return err
 		}
@@ -61,7 +58,7 @@ func (c *restoreRegionCmd) Run(e *env) error {
 			c.printConfinement(out, target.Mark)
 		}
 		if c.DryRun {
-			return out.finish(l.CheckTarget(e.ctx, target), dryRunPassed, "")
+			return out.finish(l.CheckTarget(e.ctx, target, mode), dryRunPassed, "")
 		}
 		restored, err := l.RestoreRegion(e.ctx, target, mode)
 		result, command := c.nextSteps(cfg, mode, target.RegionIndex == 0, restored)

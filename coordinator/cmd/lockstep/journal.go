@@ -5,12 +5,13 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/lockstep-tx/lockstep/coordinator/config"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/journalguard"
 	"github.com/lockstep-tx/lockstep/region/journal"
 )
 
 type migrateCmd struct {
-	JournalURL string `name:"journal-url" placeholder:"URL" help:"The journal's database, with a user who may create tables. Defaults to LOCKSTEP_JOURNAL_URL."`
+	JournalURL string `name:"journal-url" placeholder:"URL" help:"The journal's database, with a user who may create tables. Defaults to LOCKSTEP_JOURNAL_URL. With several databases, run the command for each."`
 }
 
 // Run creates or upgrades the journal's tables.
@@ -19,20 +20,32 @@ func (c *migrateCmd) Run(e *env) error {
 	if url == "" {
 		return usageError{errors.New("no database: give --journal-url or set LOCKSTEP_JOURNAL_URL")}
 	}
-	j, err := journal.Open(e.ctx, url)
-	if err != nil {
+	if err := journal.Migrate(e.ctx, url); err != nil {
 		return &failure{err, "lockstep migrate --help"}
 	}
-	if err := errors.Join(j.CreateSearchIndex(e.ctx), j.Close()); err != nil {
-		return err
-	}
-	_, err = fmt.Fprintln(e.out, "The journal's tables are up to date. The coordinator's user needs SELECT, INSERT, UPDATE and DELETE on them.")
+	_, err := fmt.Fprintln(e.out, "The journal's tables are up to date. The coordinator's user needs SELECT, INSERT, UPDATE and DELETE on them.")
 	return err
 }
 
 type journalCmd struct {
 	Check      journalCheckCmd  `cmd:"" help:"Check whether a PostgreSQL or MySQL journal has lost finished transactions, for example in a database failover. Exits 1 if it has."`
 	AcceptLoss journalAcceptCmd `cmd:"" help:"Accept unknown gids again in slots that lost transactions. A lost transaction that was not restored can then be decided again."`
+	Split      journalSplitCmd  `cmd:"" help:"Copy a stopped region's journal to more databases, and permanently retire the old ones. It is safe to repeat. See docs/scaling.md."`
+}
+
+type journalSplitCmd struct {
+	From []string `help:"The journal's database, with the user who owns its tables. Repeat it in order if there are several." placeholder:"URL" required:"" sep:" " env:"LOCKSTEP_SPLIT_FROM"`
+	To   []string `help:"An empty PostgreSQL or MySQL database. Repeat it in the order of --journal-databases." placeholder:"URL" required:"" sep:" " env:"LOCKSTEP_SPLIT_TO"`
+}
+
+// Run splits the journal.
+func (c *journalSplitCmd) Run(e *env) error {
+	if err := config.CheckJournalDatabases(c.To); err != nil {
+		return usageError{fmt.Errorf("--to: %w; nothing was changed", err)}
+	}
+	out := &linePrinter{e: e}
+	err := journal.Split(e.ctx, c.From, c.To, func(step string) { out.line(step) })
+	return out.finish(err, "the journal is split. Start the coordinators with the new databases in --journal-databases", "")
 }
 
 type journalCheckCmd struct{ target }

@@ -12,6 +12,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/lockstep-tx/lockstep/coordinator/internal/health"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/identity"
 	"github.com/lockstep-tx/lockstep/region/journal"
 )
@@ -20,11 +21,12 @@ import (
 type Source struct {
 	Region      string
 	RegionIndex int
-	Etcd        Snapshot
-	EtcdPrefix  string
-	Origin      Origin
-	Guarded     bool
-	JournalURL  string
+	// Etcd has each cluster, and Journals the URL of each database, in order.
+	Etcd       []Snapshot
+	Journals   []string
+	EtcdPrefix string
+	Origin     Origin
+	Guarded    bool
 	// Participants maps names to database URLs. BarrierSchemas has the schemas that are not the default.
 	Participants, BarrierSchemas map[string]string
 	// Replicated marks the participants that have a database in each region.
@@ -44,12 +46,15 @@ func (s *Source) configure(d *database) {
 //
 // The order matters. The journal records which effects the participants have, so they must not be older than it.
 // The same holds for etcd, where an older record could lack a decision that the journal has.
-func CreateRegion(ctx context.Context, store Store, source Source) (*Manifest, error) {
-	journalDB, err := parseDatabase(source.JournalURL, "")
-	if err != nil {
-		return nil, fmt.Errorf("journal: %w", err)
+// Each rule concerns one slot, so several journal databases need no common snapshot. Neither do several etcd clusters.
+func CreateRegion(ctx context.Context, store Store, source Source) (_ *Manifest, err error) {
+	journals := make([]*database, len(source.Journals))
+	for i, address := range source.Journals {
+		if journals[i], err = parseDatabase(address, ""); err != nil {
+			return nil, fmt.Errorf("journal: %w", err)
+		}
+		source.configure(journals[i])
 	}
-	source.configure(journalDB)
 	participants := map[string]*database{}
 	for name, address := range source.Participants {
 		if !fileName.MatchString(name) {
@@ -77,14 +82,19 @@ func CreateRegion(ctx context.Context, store Store, source Source) (*Manifest, e
 		l.Kind, l.Region, l.RegionIndex, l.EtcdPrefix = OfRegion, source.Region, source.RegionIndex, source.EtcdPrefix
 		l.Origin = source.Origin
 		l.Guarded = source.Guarded
-		if l.Positions, err = readPositions(ctx, journalDB); err != nil {
-			return fmt.Errorf("read the journal: %w", err)
+		l.Positions = map[int]map[int]uint64{}
+		for i, db := range journals {
+			if err := readPositions(ctx, db, l.Positions); err != nil {
+				return fmt.Errorf("read the %s: %w", health.JournalName(i, len(journals)), err)
+			}
+			if err := l.addDump(ctx, db, File{Name: numbered(journalName, i, len(journals))}); err != nil {
+				return fmt.Errorf("dump the %s: %w", health.JournalName(i, len(journals)), err)
+			}
 		}
-		if err := l.addDump(ctx, journalDB, File{Name: journalName}); err != nil {
-			return fmt.Errorf("dump the journal: %w", err)
-		}
-		if err := l.addSnapshot(ctx, source.Etcd); err != nil {
-			return err
+		for i, cluster := range source.Etcd {
+			if err := l.addSnapshot(ctx, numbered(snapshotName, i, len(source.Etcd)), cluster); err != nil {
+				return err
+			}
 		}
 		for _, name := range slices.Sorted(maps.Keys(participants)) {
 			db := participants[name]
@@ -92,32 +102,41 @@ func CreateRegion(ctx context.Context, store Store, source Source) (*Manifest, e
 				return fmt.Errorf("dump participant %s: %w", name, err)
 			}
 		}
-		return l.identify(ctx, source.JournalURL)
+		return l.identify(ctx, source.Journals)
 	})
 }
 
-// identify records the deployment, and fails unless the snapshot and the journal are both the named region's.
-func (l *Local) identify(ctx context.Context, journalURL string) error {
-	id, err := journal.ReadIdentity(ctx, journalURL)
+// identify records the deployment, and fails unless all snapshots and journal databases are the named region's, in order.
+func (l *Local) identify(ctx context.Context, journalURLs []string) error {
+	id, err := journal.ReadIdentityOfAll(ctx, journalURLs)
 	if err != nil {
 		return err
 	}
-	return l.withSnapshot(ctx, func(kv clientv3.KV) (err error) {
-		if l.Deployment, err = identity.Match(ctx, kv, l.Region, id); err == nil && l.Deployment != "" && l.RegionIndex == 0 {
-			return errors.New("the region is one of several; give its --regions-file")
+	var admins []string
+	for i, name := range l.snapshots() {
+		err := l.withSnapshot(ctx, name, func(kv clientv3.KV) (err error) {
+			if l.Deployment, err = identity.Match(ctx, kv, l.Region, id, i, len(l.snapshots())); err == nil && l.Deployment != "" && l.RegionIndex == 0 {
+				return errors.New("the region is one of several; give its --regions-file")
+			}
+			if err == nil && l.Deployment == "" {
+				l.Origin, err = originOfMembers(ctx, kv, l.Region)
+				admins = append(admins, l.Origin.Admin[l.Region]...)
+				l.Origin.Admin[l.Region] = admins
+			}
+			return err
+		})
+		if err != nil {
+			return err
 		}
-		if err == nil && l.Deployment == "" {
-			l.Origin, err = originOfMembers(ctx, kv, l.Region)
-		}
-		return err
-	})
+	}
+	return nil
 }
 
 // CreateArbiter backs up the running arbiter, and verifies the stored backup.
 func CreateArbiter(ctx context.Context, store Store, deployment string, etcd Snapshot) (*Manifest, error) {
 	return create(ctx, store, func(l *Local) error {
 		l.Kind, l.Deployment = OfArbiter, deployment
-		return l.addSnapshot(ctx, etcd)
+		return l.addSnapshot(ctx, snapshotName, etcd)
 	})
 }
 
@@ -154,9 +173,8 @@ func (l *Local) addDump(ctx context.Context, db *database, f File) error {
 	return db.dump(ctx, l.path(f.Name), &l.Files[len(l.Files)-1])
 }
 
-func readPositions(ctx context.Context, journalDB *database) (map[int]map[int]uint64, error) {
-	positions := map[int]map[int]uint64{}
-	return positions, journalDB.with(func(db *sql.DB) (err error) {
+func readPositions(ctx context.Context, journalDB *database, positions map[int]map[int]uint64) error {
+	return journalDB.with(func(db *sql.DB) (err error) {
 		rows, err := db.QueryContext(ctx, "SELECT origin, slot, seq FROM lockstep_watermark WHERE seq > 0 UNION ALL SELECT origin, slot, seq FROM lockstep_published WHERE seq > 0")
 		if err != nil {
 			return err

@@ -28,18 +28,18 @@ const SnapshotPath = "/v1/backup/etcd"
 // Snapshot opens a stream of an etcd snapshot.
 type Snapshot func(context.Context) (io.ReadCloser, error)
 
-func (l *Local) addSnapshot(ctx context.Context, open Snapshot) error {
+func (l *Local) addSnapshot(ctx context.Context, name string, open Snapshot) error {
 	in, err := open(ctx)
 	if err == nil {
-		err = errors.Join(createFile(l.path(snapshotName), copyFrom(in)), in.Close())
+		err = errors.Join(createFile(l.path(name), copyFrom(in)), in.Close())
 	}
 	if err == nil {
-		err = checkSnapshot(l.path(snapshotName))
+		err = checkSnapshot(l.path(name))
 	}
 	if err != nil {
 		return fmt.Errorf("take the etcd snapshot: %w", err)
 	}
-	l.Files = append(l.Files, File{Name: snapshotName, Engine: etcdEngine})
+	l.Files = append(l.Files, File{Name: name, Engine: etcdEngine})
 	return nil
 }
 
@@ -63,14 +63,14 @@ func checkSnapshot(path string) error {
 }
 
 // withSnapshot runs a private etcd on the snapshot, to read the region's keys.
-func (l *Local) withSnapshot(ctx context.Context, use func(clientv3.KV) error) error {
+func (l *Local) withSnapshot(ctx context.Context, name string, use func(clientv3.KV) error) error {
 	const peer = "http://127.0.0.1:2380" // only recorded; the member does not listen
 	dir, err := os.MkdirTemp(l.dir, "etcd-")
 	if err != nil {
 		return err
 	}
 	err = snapshot.NewV3(zap.NewNop()).Restore(snapshot.RestoreConfig{
-		SnapshotPath: l.path(snapshotName), Name: "embedded", OutputDataDir: filepath.Join(dir, "etcd"), PeerURLs: []string{peer}, InitialCluster: "embedded=" + peer,
+		SnapshotPath: l.path(name), Name: "embedded", OutputDataDir: filepath.Join(dir, "etcd"), PeerURLs: []string{peer}, InitialCluster: "embedded=" + peer,
 	})
 	if err == nil {
 		err = disableAuth(filepath.Join(dir, "etcd", "member", "snap", "db"))

@@ -31,8 +31,8 @@ func TestSnapshotOfASharedClusterWithPasswords(t *testing.T) {
 	l := &Local{dir: t.TempDir(), Manifest: Manifest{EtcdPrefix: "/ours/"}}
 	login, err := etcd.Authenticate(ctx, "root", "password")
 	must(t, err)
-	must(t, l.addSnapshot(metadata.NewIncomingContext(ctx, metadata.Pairs("token", login.Token)), etcd.Snapshot))
-	must(t, l.withSnapshot(ctx, func(kv clientv3.KV) error {
+	must(t, l.addSnapshot(metadata.NewIncomingContext(ctx, metadata.Pairs("token", login.Token)), snapshotName, etcd.Snapshot))
+	must(t, l.withSnapshot(ctx, snapshotName, func(kv clientv3.KV) error {
 		got, err := kv.Get(ctx, "/", clientv3.WithPrefix())
 		if err == nil && (len(got.Kvs) != 1 || string(got.Kvs[0].Value) != "value") {
 			t.Errorf("the snapshot has %v under the prefix", got.Kvs)

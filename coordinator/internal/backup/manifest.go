@@ -141,6 +141,9 @@ func (l *Local) upload(ctx context.Context, store Store) error {
 			return fmt.Errorf("encrypt the data key: %w", err)
 		}
 	}
+	if len(l.journals()) > 1 || len(l.snapshots()) > 1 {
+		wrapped.Version = format.ShardBackup.Version
+	}
 	stored, err := json.Marshal(wrapped)
 	if err != nil {
 		return err
@@ -201,7 +204,7 @@ func (l *Local) readManifest(ctx context.Context, store Store) (m Manifest, err 
 	if err := json.Unmarshal(raw, &stored); err != nil {
 		return m, fmt.Errorf("%w: %s: %w", ErrDamaged, manifestName, err)
 	}
-	if err := format.EncryptedBackup.Check(manifestName, stored.Version); err != nil {
+	if err := format.ShardBackup.Check(manifestName, stored.Version); err != nil {
 		return m, err
 	}
 	if checksum(stored.Manifest) != stored.SHA256 {

@@ -96,7 +96,7 @@ func (l *Local) FindOrigin(ctx context.Context) error {
 	if len(l.Origin.Admin) > 0 {
 		return nil
 	}
-	return l.withSnapshot(ctx, func(snapshot clientv3.KV) (err error) {
+	return l.withSnapshot(ctx, snapshotName, func(snapshot clientv3.KV) (err error) {
 		l.Origin, err = originOfMembers(ctx, snapshot, l.Region)
 		return err
 	})

@@ -12,6 +12,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/lockstep-tx/lockstep/coordinator/internal/confinement"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/health"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/identity"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/journalguard"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/witness"
 	"github.com/lockstep-tx/lockstep/coordinator/record"
@@ -34,10 +36,11 @@ const (
 
 // Target is the empty stores of a region whose processes are stopped.
 type Target struct {
-	// DataDir is the directory of an embedded etcd. Etcd is an external cluster. Set one of them.
-	DataDir    string
-	Etcd       clientv3.KV
-	JournalURL string
+	// DataDir is the directory of an embedded etcd. Etcd has the external clusters in order. Set one of them.
+	DataDir string
+	Etcd    []*clientv3.Client
+	// Journals has the URLs of the journal's databases in order.
+	Journals []string
 	// Participants maps names to database URLs.
 	Participants map[string]string
 	// RegionIndex is the region's index in the deployment, or 0 if it has none yet.
@@ -62,13 +65,16 @@ type load struct {
 }
 
 // CheckTarget fails unless the target is empty and has a database for every dump. It changes nothing.
-func (l *Local) CheckTarget(ctx context.Context, target Target) error {
-	_, err := l.plan(ctx, target)
+func (l *Local) CheckTarget(ctx context.Context, target Target, mode Mode) error {
+	_, err := l.plan(ctx, target, mode)
 	return err
 }
 
 // plan returns the dumps to load. The journal is last, so that it never claims effects that a participant lacks.
-func (l *Local) plan(ctx context.Context, target Target) (loads []load, err error) {
+func (l *Local) plan(ctx context.Context, target Target, mode Mode) (loads []load, err error) {
+	if err := l.checkCounts(target, mode); err != nil {
+		return nil, err
+	}
 	for name := range target.Participants {
 		if !slices.ContainsFunc(l.Files, func(f File) bool { return f.Participant == name || f.Shared[name] != "" }) {
 			return nil, fmt.Errorf("the backup has no participant %q", name)
@@ -77,10 +83,11 @@ func (l *Local) plan(ctx context.Context, target Target) (loads []load, err erro
 	for _, f := range slices.Backward(l.Files) {
 		title, address := "participant "+f.Participant, target.Participants[f.Participant]
 		switch {
-		case f.Name == snapshotName:
+		case f.Engine == etcdEngine:
 			continue
-		case f.Name == journalName:
-			title, address = "journal", target.JournalURL
+		case f.Participant == "":
+			i := slices.Index(l.journals(), f.Name)
+			title, address = health.JournalName(i, len(target.Journals)), target.Journals[i]
 		case address == "":
 			return nil, fmt.Errorf("the backup includes %s; give --participant-db %s=URL", title, f.Participant)
 		}
@@ -106,11 +113,20 @@ func (l *Local) plan(ctx context.Context, target Target) (loads []load, err erro
 	if target.Etcd == nil {
 		return loads, requireEmptyDir(target.DataDir)
 	}
-	keys, err := target.Etcd.Get(ctx, etcdstore.Prefix, clientv3.WithPrefix(), clientv3.WithCountOnly())
+	for _, etcd := range target.Etcd {
+		if err := requireEmptyEtcd(ctx, etcd); err != nil {
+			return nil, err
+		}
+	}
+	return loads, nil
+}
+
+func requireEmptyEtcd(ctx context.Context, etcd clientv3.KV) error {
+	keys, err := etcd.Get(ctx, etcdstore.Prefix, clientv3.WithPrefix(), clientv3.WithCountOnly())
 	if err == nil && keys.Count > 0 {
 		err = fmt.Errorf("etcd has %d keys under %s; restore into an empty cluster or another --etcd-prefix", keys.Count, etcdstore.Prefix)
 	}
-	return loads, err
+	return err
 }
 
 func (d *database) sameAs(other *database) bool {
@@ -126,27 +142,37 @@ func requireEmptyDir(dir string) error {
 
 // RestoreRegion writes the backup to empty stores. The caller has checked that the mode fits the deployment's state.
 func (l *Local) RestoreRegion(ctx context.Context, target Target, mode Mode) (result Restored, err error) {
-	loads, err := l.plan(ctx, target)
+	loads, err := l.plan(ctx, target, mode)
 	if err != nil {
 		return result, fmt.Errorf("%w; nothing was changed", err)
 	}
 	written := false
-	err = l.withSnapshot(ctx, func(snapshot clientv3.KV) (err error) {
-		if mode == Standalone {
-			if result.InDoubt, err = AcceptOlder(ctx, snapshot); err != nil {
-				return err
-			}
-			if err := l.markEtcd(ctx, snapshot, target); err != nil {
-				return err
-			}
+	for cluster, name := range l.snapshots() {
+		if err != nil || mode == Seed && cluster > 0 {
+			break
 		}
-		written = true
-		return restoreKeys(ctx, snapshot, target, mode)
-	})
+		err = l.withSnapshot(ctx, name, func(snapshot clientv3.KV) error {
+			if mode == Standalone {
+				inDoubt, err := AcceptOlder(ctx, snapshot)
+				if err != nil {
+					return err
+				}
+				result.InDoubt += inDoubt
+				if err := l.markEtcd(ctx, snapshot, target); err != nil {
+					return err
+				}
+			}
+			written = true
+			return restoreKeys(ctx, snapshot, target, cluster, mode)
+		})
+	}
 	for _, next := range loads {
 		if err == nil {
 			err = l.restoreDatabase(ctx, next, target, mode)
 		}
+	}
+	if err == nil && mode == Seed {
+		err = seedJournal(ctx, target.Journals, l.RegionIndex, target.RegionIndex)
 	}
 	switch {
 	case err == nil:
@@ -192,8 +218,8 @@ func markInDoubt(ctx context.Context, snapshot clientv3.KV) (count int, err erro
 	return count, cmp.Or(err, out.flush(ctx))
 }
 
-func restoreKeys(ctx context.Context, snapshot clientv3.KV, target Target, mode Mode) (err error) {
-	out := &keyWriter{kv: target.Etcd}
+func restoreKeys(ctx context.Context, snapshot clientv3.KV, target Target, cluster int, mode Mode) (err error) {
+	out := &keyWriter{}
 	if target.Etcd == nil {
 		member, startErr := etcdstore.StartEmbedded(ctx, target.DataDir)
 		if startErr != nil {
@@ -201,6 +227,11 @@ func restoreKeys(ctx context.Context, snapshot clientv3.KV, target Target, mode 
 		}
 		defer func() { err = errors.Join(err, member.Close()) }()
 		out.kv = member.Client()
+	} else {
+		out.kv = target.Etcd[cluster]
+		if err := requireEmptyEtcd(ctx, out.kv); err != nil { // An earlier cluster may be this one under another name.
+			return err
+		}
 	}
 	err = eachKey(ctx, snapshot, etcdstore.Prefix, func(pair *mvccpb.KeyValue) error {
 		name := pair.Key[len(etcdstore.Prefix):]
@@ -212,18 +243,19 @@ func restoreKeys(ctx context.Context, snapshot clientv3.KV, target Target, mode 
 	if err := cmp.Or(err, out.flush(ctx)); err != nil {
 		return fmt.Errorf("restore the etcd keys: %w", err)
 	}
+	if mode == CatchUp && len(target.Etcd) > 1 { // Its identity says that this was done.
+		return identity.CloseOtherSlots(ctx, target.Etcd[cluster], cluster, len(target.Etcd))
+	}
 	return nil
 }
 
 func (l *Local) restoreDatabase(ctx context.Context, next load, target Target, mode Mode) error {
 	err := next.into.load(ctx, next.File, l.path(next.Name))
 	switch {
-	case err == nil && mode == Standalone && next.Name != journalName:
+	case err != nil || next.Participant == "":
+	case mode == Standalone:
 		err = l.markParticipant(ctx, next.into, target)
-	case err != nil || mode != Seed:
-	case next.Name == journalName:
-		err = seedJournal(ctx, target.JournalURL, l.RegionIndex, target.RegionIndex)
-	default:
+	case mode == Seed:
 		err = l.seedParticipant(ctx, next.into)
 	}
 	if err != nil {

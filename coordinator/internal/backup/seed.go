@@ -10,8 +10,8 @@ import (
 
 // This file turns restored databases into the starting point for another region.
 
-func seedJournal(ctx context.Context, url string, source, own int) error {
-	j, err := journal.Open(ctx, url)
+func seedJournal(ctx context.Context, urls []string, source, own int) error {
+	j, err := journal.OpenAll(ctx, urls, nil)
 	if err != nil {
 		return err
 	}

@@ -27,9 +27,9 @@ func TestParticipantsInOneDatabaseAreRestoredAndSeededTogether(t *testing.T) {
 
 	_, address, _ := newDatabase(t, "LOCKSTEP_TEST_POSTGRES_URL")
 	target := Target{DataDir: t.TempDir(), Participants: map[string]string{"gateway": address, "payments": source}}
-	wantError(t, l.CheckTarget(ctx, target), "shares its database")
+	wantError(t, l.CheckTarget(ctx, target, CatchUp), "shares its database")
 	target.Participants["payments"] = address
-	loads, err := l.plan(ctx, target)
+	loads, err := l.plan(ctx, target, CatchUp)
 	must(t, err)
 	must(t, l.restoreDatabase(ctx, loads[0], target, Seed))
 	var epochs int

@@ -3,6 +3,7 @@ package doctor
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -10,6 +11,7 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/config"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/health"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/identity"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/services"
 	"github.com/lockstep-tx/lockstep/coordinator/store/etcdstore"
@@ -102,15 +104,32 @@ func Run(ctx context.Context, c *config.Config) ([]Result, error) {
 
 // journal reports whether all of the journal's checks passed.
 func (r *report) journal(ctx context.Context, c *config.Config) bool {
+	urls, passed := c.JournalAddresses(), true
+	for i, url := range urls {
+		passed = r.journalDatabase(ctx, health.JournalName(i, len(urls)), url) && passed
+	}
+	if !passed || len(urls) == 1 {
+		return passed
+	}
+	ctx, cancel := context.WithTimeout(ctx, serviceTimeout)
+	defer cancel()
+	id, err := journal.ReadIdentityOfAll(ctx, urls)
+	if id.Conflict != "" {
+		err = errors.New(id.Conflict)
+	}
+	return r.require(err, "journal databases", "they match their recorded positions and each other", "Correct --journal-databases; see docs/scaling.md.")
+}
+
+func (r *report) journalDatabase(ctx context.Context, name, url string) bool {
 	ctx, cancel := context.WithTimeout(ctx, serviceTimeout)
 	defer cancel()
 	passed := true
-	for _, d := range journal.Diagnose(ctx, c.JournalAddress()) {
+	for _, d := range journal.Diagnose(ctx, url) {
 		level := Warn
 		if d.Failed {
 			level, passed = Fail, false
 		}
-		r.expect(!d.Failed && d.Fix == "", level, "journal "+d.Check, d.Detail, d.Fix)
+		r.expect(!d.Failed && d.Fix == "", level, name+" "+d.Check, d.Detail, d.Fix)
 	}
 	return passed
 }

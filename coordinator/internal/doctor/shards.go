@@ -67,7 +67,7 @@ func (r *report) shard(ctx context.Context, c *config.Config, readable bool) *cl
 }
 
 func (r *report) journalRows(ctx context.Context, c *config.Config, cli *clientv3.Client) {
-	loss, err := journalguard.FindAt(ctx, c.JournalAddress(), cli)
+	loss, err := journalguard.FindAt(ctx, c.JournalAddresses(), cli)
 	if err == nil && len(loss.Slots) > 0 {
 		err = fmt.Errorf("%d slots have lost finished transactions", len(loss.Slots))
 	}

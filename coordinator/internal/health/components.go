@@ -2,6 +2,7 @@ package health
 
 import (
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -79,7 +80,19 @@ func Observed(kind Kind, region, name string, err error) Component {
 	if err == nil {
 		return Component{Kind: kind, Region: region, Name: name, Up: true}
 	}
-	return Component{Kind: kind, Region: region, Name: name, Cause: err.Error(), Impact: Impacts[kind]}
+	impact := Impacts[kind]
+	if kind == Journal && strings.HasPrefix(name, "database ") {
+		impact.Effect = "New payments in this database's slots get 503, and those slots are not replicated. The other slots continue."
+	}
+	return Component{Kind: kind, Region: region, Name: name, Cause: err.Error(), Impact: impact}
+}
+
+// JournalName names one of a journal's databases as a dependency.
+func JournalName(i, databases int) string {
+	if databases == 1 {
+		return string(Journal)
+	}
+	return fmt.Sprint(Journal, " database ", i)
 }
 
 // Dependencies returns a region's etcd, journal and Kafka. The keys of failing begin with a kind, as in "etcd cluster 1".

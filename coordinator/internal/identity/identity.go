@@ -9,6 +9,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"log/slog"
 	"math"
@@ -21,6 +22,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/store/etcdstore"
 	"github.com/lockstep-tx/lockstep/region/format"
 	"github.com/lockstep-tx/lockstep/region/journal"
+	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
 const key = etcdstore.Prefix + "identity"
@@ -42,6 +44,8 @@ type Stores struct {
 	// WitnessedJournal is the ID of the region's journal according to the arbiter, or 0. An empty etcd may be paired with that
 	// journal, because package witness then refuses the etcd until the region is recovered.
 	WitnessedJournal int64
+	// Owns reports whether the region owns a slot. It is nil in a single-region deployment.
+	Owns func(n int) bool
 }
 
 // state is the identity found in both stores.
@@ -54,7 +58,7 @@ type state struct {
 // Check returns the error with which Bind would refuse the stores. It writes nothing.
 func (s Stores) Check(ctx context.Context) error {
 	found, err := s.read(ctx, func(ctx context.Context) (journal.Identity, error) {
-		return journal.ReadIdentity(ctx, s.Config.JournalAddress())
+		return journal.ReadIdentityOfAll(ctx, s.Config.JournalAddresses())
 	})
 	if err == nil {
 		_, err = s.compare(found)
@@ -72,6 +76,9 @@ func (s Stores) Bind(ctx context.Context, j *journal.Journal, log *slog.Logger) 
 		accepted, err := s.compare(found)
 		if err != nil {
 			return err
+		}
+		if found.journal.Conflict != "" { // With a new ID, the replaced database is refused.
+			found.journal.ID = 1 + rand.Int64N(math.MaxInt64)
 		}
 		if found.journal.ID == 0 {
 			if err := j.InitIdentity(ctx, 1+rand.Int64N(math.MaxInt64)); err != nil {
@@ -145,7 +152,7 @@ func (s Stores) readEtcd(ctx context.Context) (found state, err error) {
 func (s Stores) compare(found state) (accepted string, err error) {
 	c := s.Config
 	// Both stores are in one locked directory, so no other coordinator can be using either.
-	private := c.Embedded && c.JournalUrl == ""
+	private := c.Embedded && c.JournalUrl == "" && len(c.JournalDatabases) == 0
 	var mismatch string
 	switch {
 	case found.etcd.Deployment != "" && found.etcd.Deployment != s.Deployment:
@@ -154,6 +161,8 @@ func (s Stores) compare(found state) (accepted string, err error) {
 	case found.etcd.Region != "" && found.etcd.Region != c.Region:
 		mismatch = fmt.Sprintf("etcd belongs to region %q, not %q", found.etcd.Region, c.Region)
 		private = private && found.etcd.Deployment == ""
+	case found.journal.Conflict != "":
+		mismatch = found.journal.Conflict
 	case found.revision != 0 && found.etcd.Journal != found.journal.ID:
 		mismatch = "etcd is paired with another journal"
 	case found.revision == 0 && found.journal.Paired:
@@ -163,6 +172,9 @@ func (s Stores) compare(found state) (accepted string, err error) {
 		}
 	default:
 		return "", nil
+	}
+	if err := checkNewDatabases(c, found.journal, s.Owns); err != nil {
+		return "", fmt.Errorf("%s; %w", mismatch, err)
 	}
 	// The code names this mismatch, so a flag left in the configuration does not turn the check off.
 	code := fmt.Sprintf("%.4x", sha256.Sum256(fmt.Append(nil, mismatch, found.revision, cmp.Or(found.etcd.Journal, found.journal.ID))))
@@ -174,20 +186,50 @@ func (s Stores) compare(found state) (accepted string, err error) {
 		"and start once with --rebind-stores=%s", mismatch, code)
 }
 
-// Match returns the deployment that etcd belongs to. It fails if etcd belongs to another region or journal.
-func Match(ctx context.Context, etcd clientv3.KV, region string, id journal.Identity) (deployment string, err error) {
-	found, err := Stores{Etcd: etcd}.readEtcd(ctx)
+// checkNewDatabases refuses to replace any of several journal databases while the region has slots. Receipts would not cover the
+// transactions that other regions have finished in them.
+func checkNewDatabases(c *config.Config, found journal.Identity, owns func(n int) bool) error {
+	if len(c.JournalDatabases) == 0 || found.Paired || owns == nil {
+		return nil
+	}
+	for n := range slot.Count {
+		if owns(n) {
+			return errors.New("no transaction was read or changed. Check --journal-databases. To keep a journal's rows, use lockstep journal split. " +
+				"To replace a lost database, first fail the region over; see docs/scaling.md")
+		}
+	}
+	return nil
+}
+
+// Match returns the deployment that an etcd belongs to. It fails if the etcd has another region, journal or position.
+func Match(ctx context.Context, etcd clientv3.KV, region string, id journal.Identity, cluster, clusters int) (deployment string, err error) {
+	found, err := readOwner(ctx, etcd)
 	switch {
 	case err != nil:
 		return "", err
-	case found.revision == 0:
-		return "", fmt.Errorf("etcd has no key %s; check --etcd-prefix, and that a coordinator of this release has started on it", key)
-	case found.etcd.Region != region:
-		return "", fmt.Errorf("etcd belongs to region %q, not %q", found.etcd.Region, region)
-	case found.etcd.Journal != id.ID:
-		return "", fmt.Errorf("the etcd of region %q is paired with another journal", region)
+	case found.Region != region:
+		return "", fmt.Errorf("etcd belongs to region %q, not %q", found.Region, region)
+	case found.Cluster != cluster || max(found.Clusters, 1) != clusters:
+		return "", fmt.Errorf("etcd cluster %d of %d was created as number %d of %d; check --etcd-clusters", cluster, clusters, found.Cluster, max(found.Clusters, 1))
+	case found.Journal != id.ID:
+		return "", errors.New(cmp.Or(id.Conflict, fmt.Sprintf("the etcd of region %q is paired with another journal", region)))
 	}
-	return found.etcd.Deployment, nil
+	return found.Deployment, nil
+}
+
+// readOwner reads the identity of a region's only etcd cluster, or of one of several.
+func readOwner(ctx context.Context, etcd clientv3.KV) (found shardOwner, _ error) {
+	got, err := etcd.Get(ctx, key)
+	if err != nil {
+		return found, fmt.Errorf("read the identity in etcd: %w", err)
+	}
+	if len(got.Kvs) == 0 {
+		return found, fmt.Errorf("etcd has no key %s; check --etcd-prefix, and that a coordinator of this release has started on it", key)
+	}
+	if err = format.ShardIdentity.CheckJSON("key "+key, got.Kvs[0].Value); err == nil {
+		err = json.Unmarshal(got.Kvs[0].Value, &found)
+	}
+	return found, err
 }
 
 // Deployment returns the ID of the deployment that a region's etcd has joined, or "".
@@ -203,12 +245,16 @@ func Deployment(ctx context.Context, etcd clientv3.KV) (string, error) {
 
 // SetDeployment gives the etcd of a restored copy to that copy's deployment. No coordinator may be running on it.
 func SetDeployment(ctx context.Context, etcd clientv3.KV, deployment string) error {
-	found, err := Stores{Etcd: etcd}.readEtcd(ctx)
+	found, err := readOwner(ctx, etcd)
 	if err != nil {
-		return fmt.Errorf("read the identity in etcd: %w", err)
+		return err
 	}
-	found.etcd.Deployment = deployment
-	value, err := json.Marshal(found.etcd)
+	found.Deployment = deployment
+	var stored any = found
+	if found.Clusters == 0 {
+		stored = found.owner
+	}
+	value, err := json.Marshal(stored)
 	if err == nil {
 		_, err = etcd.Put(ctx, key, string(value))
 	}

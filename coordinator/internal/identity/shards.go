@@ -1,6 +1,7 @@
 package identity
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"crypto/sha256"
@@ -59,6 +60,8 @@ type Shards struct {
 	Clusters []*clientv3.Client
 	// Owns reports whether the region owns a slot. It is nil in a single-region deployment.
 	Owns func(n int) bool
+	// WitnessedJournal is Stores.WitnessedJournal for this number of clusters.
+	WitnessedJournal int64
 }
 
 // Verify checks that a cluster has position i and is paired with the journal.
@@ -73,9 +76,9 @@ func (s Shards) Verify(ctx context.Context, kv clientv3.KV, i int, journalID int
 // Check returns the error with which Bind would refuse the stores. It writes nothing.
 func (s Shards) Check(ctx context.Context) error {
 	found, id, err := s.read(ctx, func(ctx context.Context) (journal.Identity, error) {
-		return journal.ReadIdentity(ctx, s.Config.JournalAddress())
+		return journal.ReadIdentityOfAll(ctx, s.Config.JournalAddresses())
 	})
-	if err == nil && !s.paired(found, id) {
+	if err == nil && !s.paired(found, id.ID) {
 		_, err = s.compare(found, id)
 	}
 	return err
@@ -85,8 +88,14 @@ func (s Shards) Check(ctx context.Context) error {
 func (s Shards) Bind(ctx context.Context, j *journal.Journal, log *slog.Logger) (int64, error) {
 	for {
 		found, id, err := s.read(ctx, j.Identity)
-		if err != nil || s.paired(found, id) {
-			return id, err
+		if err != nil || s.paired(found, id.ID) {
+			return id.ID, err
+		}
+		if s.hasOnlyLostClusters(found, id.ID) {
+			if err := s.replaceOwn(ctx, found, id.ID); !errors.Is(err, errRace) {
+				return id.ID, err
+			}
+			continue
 		}
 		accepted, err := s.compare(found, id)
 		if err != nil {
@@ -105,12 +114,12 @@ func (s Shards) owner(journalID int64) owner {
 	return owner{format.ShardIdentity.Version, journalID, s.Config.Region, s.Deployment}
 }
 
-// read returns the clusters' identities and the journal's ID, although another coordinator may be pairing them.
-func (s Shards) read(ctx context.Context, journalIdentity func(context.Context) (journal.Identity, error)) ([]shardOwner, int64, error) {
+// read returns the clusters' identities and the journal's, although another coordinator may be pairing them.
+func (s Shards) read(ctx context.Context, journalIdentity func(context.Context) (journal.Identity, error)) ([]shardOwner, journal.Identity, error) {
 	for {
 		before, err := journalIdentity(ctx)
 		if err != nil {
-			return nil, 0, err
+			return nil, before, err
 		}
 		found := make([]shardOwner, len(s.Clusters))
 		for i, cli := range s.Clusters {
@@ -118,11 +127,11 @@ func (s Shards) read(ctx context.Context, journalIdentity func(context.Context) 
 				continue
 			}
 			if found[i], err = s.readCluster(ctx, cli, i); err != nil {
-				return nil, 0, err
+				return nil, before, err
 			}
 		}
 		if after, err := journalIdentity(ctx); err != nil || after == before {
-			return found, after.ID, err
+			return found, after, err
 		}
 	}
 }
@@ -177,14 +186,18 @@ func (s Shards) paired(found []shardOwner, journalID int64) bool {
 }
 
 // compare refuses a pairing, or returns the description of a mismatch that --rebind-stores accepts.
-func (s Shards) compare(found []shardOwner, journalID int64) (accepted string, err error) {
+func (s Shards) compare(found []shardOwner, id journal.Identity) (accepted string, err error) {
+	journalID := id.ID
 	if i := slices.Index(s.Clusters, nil); i >= 0 {
 		return "", fmt.Errorf("the etcd clusters are not paired with this journal, and cluster %d is unreachable; nothing was changed. "+
 			"Check --etcd-clusters and --journal-url. The first start requires every cluster", i)
 	}
-	mismatch := s.mismatch(found, journalID)
+	mismatch := cmp.Or(id.Conflict, s.mismatch(found, journalID))
 	if mismatch == "" {
 		return "", nil
+	}
+	if err := checkNewDatabases(s.Config, id, s.Owns); err != nil {
+		return "", fmt.Errorf("%s; %w", mismatch, err)
 	}
 	if err := s.checkReplaceable(found, journalID); err != nil {
 		return "", fmt.Errorf("%s; nothing was changed. Check --etcd-clusters and --journal-url. %w; see docs/scaling.md", mismatch, err)
@@ -273,21 +286,59 @@ func (s Shards) pair(ctx context.Context, j *journal.Journal, found []shardOwner
 		return err
 	}
 	for i := range found {
-		var others []int
-		for n := range slot.Count {
-			if slot.ShardOf(n, len(found)) != i {
-				others = append(others, n)
-			}
-		}
-		if err := etcdstore.New(s.Clusters[i], nil).Exclude(ctx, others); err != nil {
-			return fmt.Errorf("etcd cluster %d: %w", i, err)
-		}
-		found[i].owner = s.owner(id)
-		if err := s.put(ctx, &found[i]); err != nil {
+		if err := s.complete(ctx, &found[i], id); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// complete is step 3 for one cluster.
+func (s Shards) complete(ctx context.Context, o *shardOwner, journalID int64) error {
+	if err := CloseOtherSlots(ctx, s.Clusters[o.Cluster], o.Cluster, o.Clusters); err != nil {
+		return err
+	}
+	o.owner = s.owner(journalID)
+	return s.put(ctx, o)
+}
+
+// CloseOtherSlots permanently closes, in one cluster, the slots of the others.
+func CloseOtherSlots(ctx context.Context, client *clientv3.Client, cluster, clusters int) error {
+	var others []int
+	for n := range slot.Count {
+		if slot.ShardOf(n, clusters) != cluster {
+			others = append(others, n)
+		}
+	}
+	if err := etcdstore.New(client, nil).Exclude(ctx, others); err != nil {
+		return fmt.Errorf("etcd cluster %d: %w", cluster, err)
+	}
+	return nil
+}
+
+// hasOnlyLostClusters reports whether the journal is the region's own, and every cluster is paired with it, empty or unreachable.
+func (s Shards) hasOnlyLostClusters(found []shardOwner, journalID int64) bool {
+	isForeign := func(o shardOwner) bool {
+		return o.revision != 0 && o.owner != s.owner(journalID) && o.owner != s.owner(0)
+	}
+	return journalID != 0 && journalID == s.WitnessedJournal && !slices.ContainsFunc(found, isForeign)
+}
+
+// replaceOwn pairs this coordinator's cluster if it is empty. Package witness refuses that cluster while the region owns its slots.
+// No witness would check another empty cluster, so that counts as down until its own coordinator starts.
+func (s Shards) replaceOwn(ctx context.Context, found []shardOwner, journalID int64) error {
+	_, own, err := s.Config.Shards()
+	if err != nil || found[own].Journal == journalID {
+		return err
+	}
+	o := &found[own]
+	if o.revision == 0 {
+		*o = shardOwner{s.owner(0), own, len(found), rand.Text(), 0}
+		if err := s.put(ctx, o); err != nil {
+			return err
+		}
+	}
+	return s.complete(ctx, o, journalID)
 }
 
 // put stores an identity unless it has changed since it was read.

@@ -1,6 +1,6 @@
 // Package journalguard detects that the journal's database has lost acknowledged rows.
 //
-// Each coordinator is a writer that numbers its batches. The journal stores the number in the batch's SQL transaction. Before
+// In each database, a coordinator is a writer that numbers its batches. The journal stores the number in the batch's SQL transaction. Before
 // the batch's records leave etcd, the writer stores a receipt there with the last batch number of each slot. A receipt above
 // the journal's number proves that the slot has lost rows. A writer that finds a loss continues under a new id, so the
 // evidence stays until an operator accepts the loss.
@@ -63,12 +63,11 @@ type Guard struct {
 	journal *journal.Journal
 	etcd    clientv3.KV
 	log     *slog.Logger
-	// counters lets concurrent checks share a read of the batch counters, which it returns under the key "".
-	counters batching.Merger[map[int64]int64]
+	// counters lets concurrent checks share a read of a database's batch counters, which it returns under the key "".
+	counters []batching.Merger[map[int64]int64]
 
-	// Only Append uses these.
-	own                  receipt
-	acknowledged, number int64
+	// writers has one writer for each database. Only Append uses them.
+	writers []writer
 
 	mu       sync.Mutex
 	receipts map[int64]*receipt
@@ -80,50 +79,81 @@ type Guard struct {
 // New returns a guard without reading anything.
 func New(j *journal.Journal, etcd clientv3.KV, log *slog.Logger) *Guard {
 	g := &Guard{journal: j, etcd: etcd, log: log, receipts: map[int64]*receipt{}}
-	g.counters.Timeout = countersTimeout
-	g.counters.Fetch = func(ctx context.Context, _ []string) (map[string]map[int64]int64, error) {
-		counters, err := g.journal.Batches(ctx)
-		return map[string]map[int64]int64{"": counters}, err
+	g.writers = make([]writer, len(j.Databases()))
+	g.counters = make([]batching.Merger[map[int64]int64], len(g.writers))
+	for i := range g.counters {
+		g.counters[i].Timeout = countersTimeout
+		g.counters[i].Fetch = func(ctx context.Context, _ []string) (map[string]map[int64]int64, error) {
+			counters, err := g.journal.Databases()[i].Batches(ctx)
+			return map[string]map[int64]int64{"": counters}, err
+		}
 	}
 	return g
 }
 
-func (g *Guard) startWriter() {
-	g.own = receipt{writer: firstWriterAt(time.Now()) | rand.Int64N(1<<randomBits)}
-	g.acknowledged, g.number = 0, 0
+// writer numbers the batches of one database. Accepting a loss there thus leaves the other databases' receipts.
+type writer struct {
+	own                  receipt
+	acknowledged, number int64
 }
 
-// Append writes the rows to the journal, and then the receipt to etcd.
+func newWriterID() int64 { return firstWriterAt(time.Now()) | rand.Int64N(1<<randomBits) }
+
+// startWriter gives database i a new writer. The databases' writers may start in the same millisecond, and must still differ.
+func (g *Guard) startWriter(i int) {
+	id := newWriterID()
+	for slices.ContainsFunc(g.writers, func(w writer) bool { return w.own.writer == id }) {
+		id = newWriterID()
+	}
+	g.writers[i] = writer{own: receipt{writer: id}}
+}
+
+func (g *Guard) nextBatches() []journal.BatchNumber {
+	numbers := make([]journal.BatchNumber, len(g.writers))
+	for i := range g.writers {
+		w := &g.writers[i]
+		if w.own.writer < firstWriterAt(time.Now().Add(-writerLifetime)) {
+			g.startWriter(i)
+		}
+		w.number++
+		numbers[i] = journal.BatchNumber{Writer: w.own.writer, Acknowledged: w.acknowledged, Number: w.number}
+	}
+	return numbers
+}
+
+// Append writes the rows to the journal, and then the receipts to etcd.
 func (g *Guard) Append(ctx context.Context, rows []engine.Row) error {
-	if g.own.writer < firstWriterAt(time.Now().Add(-writerLifetime)) {
-		g.startWriter()
-	}
-	g.number++
-	err := g.journal.AppendBatch(ctx, rows, g.own.writer, g.acknowledged, g.number)
-	if errors.Is(err, journal.ErrBatchLost) {
-		g.log.Error("the journal has lost acknowledged rows; unknown gids may be refused", "next", "lockstep journal check")
-		g.startWriter()
-	}
-	if err != nil {
-		return err
-	}
-	g.acknowledged = g.number
+	failure := g.journal.AppendBatches(ctx, rows, g.nextBatches())
 	for i := range rows {
+		n := rows[i].Slot
+		if slot.ErrorFor(failure, n) != nil {
+			continue
+		}
+		w := &g.writers[slot.ShardOf(n, len(g.writers))]
+		w.acknowledged = w.number
 		if rows[i].Finish.Seq != 0 { // the others are still in etcd
-			g.own.last, g.own.slots[rows[i].Slot] = g.number, g.number
+			w.own.last, w.own.slots[n] = w.number, w.number
 		}
 	}
-	if g.own.last != g.number {
-		return nil
+	var changed []*receipt
+	for i := range g.writers {
+		w := &g.writers[i]
+		if first, _ := slot.ShardRange(i, len(g.writers)); errors.Is(slot.ErrorFor(failure, first), journal.ErrBatchLost) {
+			g.log.Error("the journal has lost acknowledged rows; unknown gids may be refused", "database", i, "next", "lockstep journal check")
+			g.startWriter(i)
+		} else if w.own.last == w.number {
+			changed = append(changed, new(w.own))
+		}
 	}
-	stored := g.own
-	if err := stored.put(ctx, g.etcd); err != nil {
-		return err
+	if err := putReceipts(ctx, g.etcd, changed...); err != nil {
+		return errors.Join(err, failure) // This error is not partial, so no record leaves etcd.
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.receipts[stored.writer] = &stored
-	return nil
+	for _, r := range changed {
+		g.receipts[r.writer] = r
+	}
+	return failure
 }
 
 // Check returns an error if slot n has lost rows.
@@ -132,7 +162,8 @@ func (g *Guard) Check(ctx context.Context, n int, taken uint64) error {
 	if err != nil || len(receipts) == 0 {
 		return err
 	}
-	read, _, err := g.counters.Read(ctx, nil) // after the receipts, which may otherwise be ahead
+	database := slot.ShardOf(n, len(g.counters))
+	read, _, err := g.counters[database].Read(ctx, nil) // after the receipts, which may otherwise be ahead
 	if err != nil {
 		return err
 	}
@@ -146,7 +177,7 @@ func (g *Guard) Check(ctx context.Context, n int, taken uint64) error {
 			return fmt.Errorf("read a journal receipt: %w", err)
 		}
 		if stored.Count > 0 {
-			if err := g.journal.RequirePrimary(ctx); err != nil {
+			if err := g.journal.Databases()[database].RequirePrimary(ctx); err != nil {
 				return fmt.Errorf("%w: %w", engine.ErrUnavailable, err)
 			}
 			return lossError(n)
@@ -198,13 +229,13 @@ func (g *Guard) Find(ctx context.Context) (Loss, error) {
 
 // findOnPrimary fails if rows are missing on a standby, which may only not have replayed them yet.
 func (g *Guard) findOnPrimary(ctx context.Context) (Loss, []int64, error) {
-	if loss, writers, err := find(ctx, g.etcd, g.journal.Batches); err != nil || len(writers) == 0 {
+	if loss, writers, err := find(ctx, g.etcd, g.journal.Databases(), batchesOf); err != nil || len(writers) == 0 {
 		return loss, writers, err
 	}
 	if err := g.journal.RequirePrimary(ctx); err != nil {
 		return Loss{}, nil, err
 	}
-	return find(ctx, g.etcd, g.journal.Batches) // The first read may have preceded the promotion.
+	return find(ctx, g.etcd, g.journal.Databases(), batchesOf) // The first read may have preceded the promotion.
 }
 
 // Accept deletes the evidence of the loss and returns the slots that accept unknown gids again.
@@ -219,32 +250,41 @@ func (g *Guard) Accept(ctx context.Context) (Loss, error) {
 }
 
 // FindAt is Find for a journal that is not open. It changes nothing.
-func FindAt(ctx context.Context, journalURL string, etcd clientv3.KV) (Loss, error) {
-	loss, _, err := find(ctx, etcd, func(ctx context.Context) (map[int64]int64, error) { return journal.ReadBatches(ctx, journalURL) })
+func FindAt(ctx context.Context, journalURLs []string, etcd clientv3.KV) (Loss, error) {
+	loss, _, err := find(ctx, etcd, journalURLs, journal.ReadBatches)
 	return loss, err
 }
 
-func find(ctx context.Context, etcd clientv3.KV, batches func(context.Context) (map[int64]int64, error)) (loss Loss, writers []int64, err error) {
+func batchesOf(ctx context.Context, db *journal.Journal) (map[int64]int64, error) {
+	return db.Batches(ctx)
+}
+
+// find compares each slot with the counters of its own database. A receipt from before a split has slots of several.
+func find[D any](ctx context.Context, etcd clientv3.KV, databases []D, batches func(context.Context, D) (map[int64]int64, error)) (loss Loss, writers []int64, err error) {
 	receipts, _, err := readReceipts(ctx, etcd, 0)
-	if err != nil || len(receipts) == 0 {
-		return Loss{Slots: []int{}}, nil, err
+	if loss.Slots = []int{}; err != nil || len(receipts) == 0 {
+		return loss, nil, err
 	}
-	counters, err := batches(ctx)
-	if err != nil {
-		return Loss{}, nil, err
-	}
-	loss.Slots = []int{}
-	for n := range slot.Count {
-		if slices.ContainsFunc(receipts, func(r *receipt) bool { return r.slots[n] > counters[r.writer] }) {
-			loss.Slots = append(loss.Slots, n)
+	counters := make([]map[int64]int64, len(databases))
+	for i, db := range databases {
+		if counters[i], err = batches(ctx, db); err != nil {
+			return Loss{}, nil, err
 		}
 	}
 	for _, r := range receipts {
-		if r.last > counters[r.writer] {
+		before := len(loss.Slots)
+		for n, number := range &r.slots {
+			if number > 0 && number > counters[slot.ShardOf(n, len(counters))][r.writer] {
+				loss.Slots = append(loss.Slots, n)
+			}
+		}
+		if len(loss.Slots) > before {
 			writers = append(writers, r.writer)
 			loss.extendTo(r.writer >> randomBits)
 		}
 	}
+	slices.Sort(loss.Slots)
+	loss.Slots = slices.Compact(loss.Slots)
 	return loss, writers, nil
 }
 

@@ -50,10 +50,10 @@ func TestALossIsReportedUntilItIsAccepted(t *testing.T) {
 	must(err)
 	_, err = db.Exec("VACUUM INTO ?", filepath.Join(dir, "standby"))
 	must(errors.Join(err, db.Close()))
-	delayed := writer.own
+	delayed := writer.writers[0].own
 	must(write(writer, "unfinished"))
 	must(write(writer, "lost"))
-	must(delayed.put(ctx, etcd.Client()))
+	must(putReceipts(ctx, etcd.Client(), &delayed))
 
 	writer.journal, successor.journal = open("standby"), open("standby")
 	if err := write(writer, "after"); !errors.Is(err, journal.ErrBatchLost) {
@@ -70,7 +70,7 @@ func TestALossIsReportedUntilItIsAccepted(t *testing.T) {
 			}
 		}
 	}
-	if loss, err := FindAt(ctx, "sqlite:"+filepath.Join(dir, "standby"), etcd.Client()); err != nil || len(loss.Slots) != 1 {
+	if loss, err := FindAt(ctx, []string{"sqlite:" + filepath.Join(dir, "standby")}, etcd.Client()); err != nil || len(loss.Slots) != 1 {
 		t.Errorf("found %v: %v", loss, err)
 	}
 	if loss, err := successor.Accept(ctx); err != nil || !slices.Equal(loss.Slots, []int{slot.Of("lost")}) {

@@ -27,7 +27,7 @@ type receipt struct {
 
 func keyOf(writer int64) string { return fmt.Sprintf(keyFormat, writer) }
 
-func (r *receipt) put(ctx context.Context, etcd clientv3.KV) error {
+func (r *receipt) put() clientv3.Op {
 	value := binary.BigEndian.AppendUint64(nil, uint64(r.last))
 	// A write that timed out may arrive late. It must not replace a newer receipt.
 	newer := clientv3.Compare(clientv3.Value(keyOf(r.writer)), ">", string(value))
@@ -37,7 +37,19 @@ func (r *receipt) put(ctx context.Context, etcd clientv3.KV) error {
 		}
 		value = binary.AppendUvarint(value, uint64(number))
 	}
-	if _, err := etcd.Txn(ctx).If(newer).Else(clientv3.OpPut(keyOf(r.writer), string(value))).Commit(); err != nil {
+	return clientv3.OpTxn([]clientv3.Cmp{newer}, nil, []clientv3.Op{clientv3.OpPut(keyOf(r.writer), string(value))})
+}
+
+// putReceipts stores receipts in one etcd transaction.
+func putReceipts(ctx context.Context, etcd clientv3.KV, receipts ...*receipt) error {
+	if len(receipts) == 0 {
+		return nil
+	}
+	puts := make([]clientv3.Op, len(receipts))
+	for i, r := range receipts {
+		puts[i] = r.put()
+	}
+	if _, err := etcd.Txn(ctx).Then(puts...).Commit(); err != nil {
 		return fmt.Errorf("store the journal receipt in etcd: %w", err)
 	}
 	return nil

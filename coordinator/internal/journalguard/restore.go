@@ -10,13 +10,11 @@ import (
 
 // RecordLoss stores a receipt that no journal can match, so every slot refuses unknown gids until the loss is accepted.
 func RecordLoss(ctx context.Context, etcd clientv3.KV) error {
-	var g Guard
-	g.startWriter()
-	g.own.last = 1
-	for n := range g.own.slots {
-		g.own.slots[n] = 1
+	r := &receipt{writer: newWriterID(), last: 1}
+	for n := range r.slots {
+		r.slots[n] = 1
 	}
-	return g.own.put(ctx, etcd)
+	return putReceipts(ctx, etcd, r)
 }
 
 // CheckOnly returns a guard that enforces existing receipts and writes no new ones.

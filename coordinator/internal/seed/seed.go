@@ -3,7 +3,7 @@
 // No effect is lost, because:
 //  1. The goal is a current region's positions, and the seed waits until that region's participants have applied them.
 //  2. Each replicated database then copies that region's postings. Its barrier makes each count once.
-//  3. Only then does the journal count the goal as received and applied, in one SQL transaction.
+//  3. Only then does the journal count the goal as received and applied, in one SQL transaction for each of its databases.
 //
 // Every step is safe to repeat, and the journal records that a seed is unfinished.
 package seed

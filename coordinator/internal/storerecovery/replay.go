@@ -93,8 +93,8 @@ func (r *recovery) replayJournal(ctx context.Context, open []*record.Tx, noSourc
 	}
 	var missing []*replay
 	var read, expired int
-	for cursor := ""; ; {
-		page, next, err := r.Journal.List(ctx, engine.Filter{Slot: -1, HideTestWrites: true}, cursor, journalPage, 0)
+	for cursor, since := "", int64(0); ; {
+		page, next, err := r.Journal.List(ctx, engine.Filter{Slot: -1, HideTestWrites: true}, cursor, journalPage, since)
 		if err != nil {
 			return err
 		}
@@ -118,8 +118,14 @@ func (r *recovery) replayJournal(ctx context.Context, open []*record.Tx, noSourc
 		missing = append(missing, replays...)
 		read += len(page)
 		r.report(fmt.Sprintf("compared %d transactions of the journal", read))
-		if cursor = next; next == "" || !relevant {
+		if cursor = next; next == "" {
 			break
+		}
+		if !relevant && since == 0 { // Relevant rows may still follow: after a seed, the listing is not in order of time.
+			if since, err = r.Journal.UntrimmedSince(ctx); err != nil {
+				return err
+			}
+			since = min(since, intact)
 		}
 	}
 	missing, err := r.notCleaned(missing)

@@ -153,7 +153,7 @@ func (r *recovery) checkUnregistered(ctx context.Context, open []*record.Tx) err
 	return r.requireOtherServices(ctx, strays)
 }
 
-// noteJournal notes the transactions that finished in a period. It reads the newest first, up to a page that has only trimmed records.
+// noteJournal notes the transactions that finished in a period. After a page with only trimmed records, it skips the trimmed history.
 func (r *recovery) noteJournal(ctx context.Context, strays unregistered, fromMillis, beforeMillis int64) (trimmed bool, _ error) {
 	for cursor := ""; ; {
 		page, next, err := r.Journal.List(ctx, engine.Filter{Slot: -1, HideTestWrites: true}, cursor, journalPage, fromMillis)
@@ -168,8 +168,15 @@ func (r *recovery) noteJournal(ctx context.Context, strays unregistered, fromMil
 				r.noteUnregistered(strays, tx)
 			}
 		}
-		if cursor = next; next == "" || len(page) == 0 {
+		if cursor = next; next == "" {
 			return trimmed, nil
+		}
+		if len(page) == 0 {
+			oldest, err := r.Journal.UntrimmedSince(ctx)
+			if err != nil {
+				return false, err
+			}
+			fromMillis = max(fromMillis, oldest)
 		}
 	}
 }

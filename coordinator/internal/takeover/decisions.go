@@ -143,7 +143,7 @@ func (s *Service) nextObsolete(ctx context.Context, slots []int, cursors *[slot.
 	acks, acksErr := s.Journal.Acknowledged(ctx, s.Place.Index())
 	// The roster is read after the finishes. A region that joins later must therefore reach heads that include them.
 	roster, row, err := s.roster(ctx)
-	if err := errors.Join(finishesErr, acksErr, err); err != nil || !s.mayRemove(roster) {
+	if err := errors.Join(slot.UnlessPartial(finishesErr), slot.UnlessPartial(acksErr), err); err != nil || !s.mayRemove(roster) {
 		return nil, err
 	}
 	obsolete, marks := map[int][]txn.Gid{}, arbiter.TrimMarks{}

@@ -134,7 +134,7 @@ func (t *Tracker) sample(ctx context.Context, owners *slot.Map) error {
 
 	dep := t.View.Deployment()
 	if t.acks == nil || t.behind || len(changed) > 0 {
-		if t.acks, err = t.Journal.Acknowledged(ctx, dep.Index(t.Region)); err != nil {
+		if t.acks, err = t.Journal.Acknowledged(ctx, dep.Index(t.Region)); slot.UnlessPartial(err) != nil { // An unread slot counts as unreplicated.
 			return err
 		}
 	}

@@ -114,12 +114,15 @@ func (g *Guard) compareRegions(ctx context.Context) error {
 	}
 	first, last := g.slots()
 	for region, theirs := range received {
+		isComplete := true
 		for n := first; n <= last; n++ {
 			if owners[n].Region != g.Region {
 				continue
 			}
 			cause, err := g.compareChain(ctx, chain{slot: n, own: heads[n], received: theirs[n], region: region, seal: g.lastSeal(seals[n])})
-			if err != nil {
+			if err != nil && g.Journal.CheckSlot(n) != nil { // Keep repeats the comparison, as with a region that does not answer.
+				isComplete = false
+			} else if err != nil {
 				return err
 			}
 			if cause != "" {
@@ -129,7 +132,7 @@ func (g *Guard) compareRegions(ctx context.Context) error {
 		if g.compared == nil {
 			g.compared = map[string]bool{}
 		}
-		g.compared[region] = true
+		g.compared[region] = isComplete
 	}
 	return nil
 }

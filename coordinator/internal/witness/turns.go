@@ -153,10 +153,22 @@ func (g *Guard) bind(ctx context.Context, s *state, how standing) error {
 	return err
 }
 
-// JournalOf returns the ID of the journal on which a region with one etcd cluster last served, or 0 if the arbiter does not know it.
-func JournalOf(ctx context.Context, a *arbiter.Arbiter, region string) (int64, error) {
+// JournalOf returns the ID of the journal on which a region last served, or 0.
+// For several etcd clusters, it is also 0 if their number has changed.
+func JournalOf(ctx context.Context, a *arbiter.Arbiter, region string, clusters int) (int64, error) {
+	id, err := journalOfCluster(ctx, a, region, 0)
+	for i := 1; clusters > 1 && i <= clusters && err == nil; i++ {
+		var other int64
+		if other, err = journalOfCluster(ctx, a, region, i); (other == id) != (i < clusters) {
+			return 0, err
+		}
+	}
+	return id, err
+}
+
+func journalOfCluster(ctx context.Context, a *arbiter.Arbiter, region string, cluster int) (int64, error) {
 	var b binding
-	row, err := a.Get(ctx, bindingTable, (&Guard{Region: region}).bindingKey())
+	row, err := a.Get(ctx, bindingTable, (&Guard{Region: region, Cluster: cluster}).bindingKey())
 	if err == nil && row.Rev != 0 {
 		err = decode("the arbiter's row "+bindingTable+"/"+row.Key, row.Value, &b)
 	}
