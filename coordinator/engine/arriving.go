@@ -104,7 +104,7 @@ func (r *Runner) between(ctx context.Context, v *View, ids []string, take []int)
 		case ours && draining && v.Closed[n] == uint64(o.Epoch):
 			r.start(n, func() { r.finishClosed(ctx, []Move{m}) })
 		case ours && o.Status != slot.Taken && r.cameFrom(o) && slices.Contains(take, n):
-			if r.working.begin(n) {
+			if !r.known.isDown(n) && r.working.begin(n) { // Arrivals are read together, so it would stop the others.
 				arrive = append(arrive, m)
 			}
 		case seal != nil && v.Terms[n] == 0 && o.LostBy(r.regions.Index()) != 0:

@@ -95,7 +95,14 @@ func knownIn(j Journal) *Known {
 
 // isDown reports whether the journal database of slot n is down. New gids are then looked up, which refuses them.
 // Their records could not leave the store, and would fill it for the other slots too.
-func (k *Known) isDown(n int) bool { return k.databases != nil && k.databases.CheckSlot(n) != nil }
+func (k *Known) isDown(n int) bool { return k.checkSlot(n) != nil }
+
+func (k *Known) checkSlot(n int) error {
+	if k.databases == nil {
+		return nil
+	}
+	return k.databases.CheckSlot(n)
+}
 
 // Added reports whether the gid may have been added, whether or not its slot is built.
 func (k *Known) Added(gid txn.Gid) bool {

@@ -157,7 +157,7 @@ func (r *Runner) checkReady(v *View) {
 		if !known {
 			return
 		}
-		if r.ours(n) && r.inShard(n) && o.Status == slot.Active && !r.holds(n) && (v.Holders[n] == r.cfg.Self.ID || !live[v.Holders[n]]) {
+		if r.ours(n) && r.inShard(n) && !r.known.isDown(n) && o.Status == slot.Active && !r.holds(n) && (v.Holders[n] == r.cfg.Self.ID || !live[v.Holders[n]]) {
 			return
 		}
 	}

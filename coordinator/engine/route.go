@@ -33,6 +33,9 @@ func (r *Runner) Do(ctx context.Context, req Request) (Reply, error) {
 		if !errors.Is(err, ErrNotHolder) {
 			return rep, err
 		}
+		if down := r.known.checkSlot(n); down != nil && r.ours(n) { // The slot may get no holder until its database returns.
+			return Reply{}, down
+		}
 		if req.Hops > 0 || (req.Border && !r.ours(n)) {
 			return rep, err
 		}

@@ -1,6 +1,7 @@
 package identity
 
 import (
+	"errors"
 	"fmt"
 	"log/slog"
 	"path/filepath"
@@ -77,4 +78,35 @@ func TestStoresOfAnotherRegionOrDeploymentAreRefused(t *testing.T) {
 	_, err = member.Client().Put(t.Context(), "/old"+key, `{"version":2}`)
 	must(t, err)
 	refused(bind("/old", "d", "us-east", "", ""), format.ErrNewer.Error())
+}
+
+func TestSpreadJournalsDatabaseIsReplacedOnlyWithConsentAndWithoutSlots(t *testing.T) {
+	t.Parallel()
+	member, err := etcdstore.StartEmbedded(t.Context(), t.TempDir())
+	must(t, err)
+	t.Cleanup(func() { must(t, member.Close()) })
+	dir := "sqlite:" + t.TempDir()
+	bind := func(second string, ownsSlots bool, code string) error {
+		c := &config.Config{Region: "east", Embedded: true, JournalDatabases: []string{dir + "/first", dir + second}, RebindStores: code}
+		j, err := journal.OpenAll(t.Context(), c.JournalDatabases, nil)
+		if err != nil {
+			return err
+		}
+		stores := Stores{Config: c, Etcd: member.Client(), Owns: func(int) bool { return ownsSlots }}
+		return errors.Join(stores.Bind(t.Context(), j, slog.New(slog.DiscardHandler)), j.Close())
+	}
+	var firstStart errgroup.Group
+	for range 6 {
+		firstStart.Go(func() error { return bind("/old", true, "") })
+	}
+	must(t, firstStart.Wait())
+	_, code, _ := strings.Cut(fmt.Sprint(bind("/new", false, "")), "--rebind-stores=")
+	if err := bind("/new", true, code); !strings.Contains(fmt.Sprint(err), "first fail the region over") {
+		t.Fatalf("with slots: %v", err)
+	}
+	must(t, bind("/new", false, code))
+	if err := bind("/old", false, code); !strings.Contains(fmt.Sprint(err), "different journals") {
+		t.Errorf("the replaced database: %v", err)
+	}
+	must(t, bind("/new", true, ""))
 }

@@ -31,7 +31,7 @@ func (s *Service) arrivals(ctx context.Context, moves []engine.Move) ([]engine.A
 	out := make([]engine.Arrival, len(moves))
 	var forced, at []int
 	marks, err := s.heads(ctx, moves)
-	if err != nil {
+	if slot.UnlessPartial(err) != nil { // A slot without a mark is checked below.
 		return nil, err
 	}
 	// A chain that does not end at its seal may be past it, or contradict it.
@@ -89,7 +89,7 @@ func (s *Service) readLost(ctx context.Context, slots []int, marks map[[2]int]he
 		asked := len(wanted)
 		for n, o := range owners {
 			reached := o.Lost != 0 && o.Seal != nil && (o.Seal.Seq == 0 || marks[[2]int{o.Seal.Epoch.Region(), n}] == head{o.Seal.Seq, o.Seal.Chain})
-			if reached && p.epochs[n] != o.Epoch && !slices.Contains(wanted[:asked], n) {
+			if reached && s.Journal.CheckSlot(n) == nil && p.epochs[n] != o.Epoch && !slices.Contains(wanted[:asked], n) {
 				wanted = append(wanted, n)
 			}
 		}
