@@ -31,15 +31,23 @@ type shardedDeployment struct {
 
 // newShardedDeployment starts east on one or two etcd clusters.
 func newShardedDeployment(t *testing.T, clusters int) *shardedDeployment {
-	d := &shardedDeployment{journal: newPostgresDatabase(t), etcd: []*etcdCluster{startEtcdMember(t), startEtcdMember(t)},
+	return shardedDeploymentOn(t, newPostgresDatabase(t), clusters)
+}
+
+// shardedDeploymentOn takes east's journal as shardArgs does, and further flags for every coordinator.
+func shardedDeploymentOn(t *testing.T, journal string, clusters int, flags ...string) *shardedDeployment {
+	d := &shardedDeployment{journal: journal, etcd: []*etcdCluster{startEtcdMember(t), startEtcdMember(t)},
 		databases: []string{newPostgresDatabase(t), newPostgresDatabase(t)}, more: map[string]int64{}}
 	west := t.TempDir()
-	deployOn(t, regionNames, nil, map[string][]string{"east": shardArgs(d.journal, 0, d.etcd[:clusters]...)}, map[string][]string{
+	deployOn(t, regionNames, nil, map[string][]string{
+		"east": append(shardArgs(d.journal, 0, d.etcd[:clusters]...), flags...),
+		"west": append([]string{"--embedded", "--data-dir", t.TempDir()}, flags...),
+	}, map[string][]string{
 		"east": {"--db", d.databases[0], "--db", d.databases[1]},
 		"west": {"--db", "sqlite:" + filepath.Join(west, "0.db"), "--db", "sqlite:" + filepath.Join(west, "1.db")},
 	}, func(started *deployment) {
 		if d.deployment = started; clusters == 2 {
-			d.startSecond(append(shardArgs(d.journal, 1, d.etcd...), "--region", "east", "--regions-file", d.file))
+			d.startSecond(slices.Concat(shardArgs(d.journal, 1, d.etcd...), flags, []string{"--region", "east", "--regions-file", d.file}))
 		}
 	})
 	return d
@@ -134,9 +142,9 @@ func execSQL(t *testing.T, address string, statements ...string) {
 	}
 }
 
-// setReachable closes or reopens one of east's wallet databases.
-func (d *shardedDeployment) setReachable(shard int, reachable bool) {
-	u, err := url.Parse(d.databases[shard])
+// setReachable closes or reopens a PostgreSQL database.
+func (d *shardedDeployment) setReachable(database string, reachable bool) {
+	u, err := url.Parse(database)
 	if err != nil {
 		d.t.Fatal(err)
 	}
@@ -149,7 +157,7 @@ func (d *shardedDeployment) setReachable(shard int, reachable bool) {
 
 func (d *shardedDeployment) loseDatabase(lost int) {
 	t := d.t
-	d.setReachable(lost, false)
+	d.setReachable(d.databases[lost], false)
 	refused := func() bool {
 		code, text, err := branchCall(d.wallet["east"]+"/accounts", "", "", "", fmt.Appendf(nil, `{"id":%q,"balance":%d}`, d.eastIn(lost)[0], deposit), nil)
 		return err == nil && code == http.StatusServiceUnavailable && strings.Contains(text, fmt.Sprintf("number %d (slots", lost))
@@ -162,7 +170,7 @@ func (d *shardedDeployment) loseDatabase(lost int) {
 	eventually(t, time.Minute, "the wallet restarts without the database", refused)
 	d.transfer("east", "wallet-restarted", 1-lost)
 	d.awaitOutput("drift verify", false, fmt.Sprint("wallet.", lost))
-	d.setReachable(lost, true)
+	d.setReachable(d.databases[lost], true)
 	d.transfer("east", "database-returned", lost)
 }
 

@@ -35,9 +35,12 @@ func startEtcdMember(t *testing.T) *etcdCluster {
 	return c
 }
 
-// shardArgs configures a coordinator for the cluster at position own.
+// shardArgs configures a coordinator for the cluster at position own. Commas separate several journal databases.
 func shardArgs(journal string, own int, clusters ...*etcdCluster) []string {
 	args := []string{"--journal-url", journal, "--member-ttl", memberTTL.String(), "--etcd-endpoints", clusters[own].urls[0]}
+	if strings.Contains(journal, ",") {
+		args[0] = "--journal-databases"
+	}
 	for i, c := range clusters {
 		if len(clusters) > 1 {
 			args = append(args, "--etcd-clusters", fmt.Sprintf("%d=%s", i, c.urls[0]))
@@ -195,7 +198,7 @@ func TestTheAssignmentOfEtcdClustersIsEnforced(t *testing.T) {
 	wantServeRefused(t, "paired with another journal", shardArgs(newPostgresDatabase(t), 0, a, b)...)
 	wantServeRefused(t, "cannot change its number", append(shardArgs(r.journal, 0, a, b), "--etcd-prefix", "/other")...)
 	replaced := wantServeRefused(t, "cluster 1 is empty", shardArgs(r.journal, 0, a, empty)...)
-	wantRefused(t, "does not support a region with several", program, slices.Concat([]string{"backup", "create", "region", filepath.Join(t.TempDir(), "b")}, r.coord[0].args)...)
+	wantRefused(t, "was created as number 1 of 2", program, slices.Concat([]string{"backup", "create", "region", filepath.Join(t.TempDir(), "b")}, shardArgs(r.journal, 0, b, a))...)
 	wantRefused(t, "it was created as number 1 of 2", program, append([]string{"doctor"}, shardArgs(r.journal, 0, b, a)...)...)
 	if out, err := exec.Command(program, append([]string{"doctor"}, r.coord[0].args...)...).CombinedOutput(); err != nil || !strings.Contains(string(out), "cluster 1: etcd writes") {
 		t.Fatalf("doctor: %v\n%s", err, out)

@@ -18,9 +18,13 @@ type coordinator struct {
 }
 
 func startCoordinator(t *testing.T, dataDir, journalURL string) coordinator {
+	return startCoordinatorWith(t, dataDir, "--journal-url="+journalURL)
+}
+
+func startCoordinatorWith(t *testing.T, dataDir, journalFlag string) coordinator {
 	lockstep, _ := programs(t)
 	c := coordinator{t: t, http: freeAddr(t), admin: freeAddr(t)}
-	c.Process = start(t, c.admin, lockstep, "serve", "--embedded", "--data-dir", dataDir, "--journal-url", journalURL,
+	c.Process = start(t, c.admin, lockstep, "serve", "--embedded", "--data-dir", dataDir, journalFlag,
 		"--http-addr", c.http, "--grpc-addr", freeAddr(t), "--admin-addr", c.admin)
 	must(t, c.AwaitHTTP(t.Context(), "http://"+c.admin+"/readyz", time.Minute))
 	return c

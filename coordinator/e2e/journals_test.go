@@ -1,0 +1,234 @@
+//go:build servers
+
+package e2e
+
+import (
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/coordinator/api/apipb"
+	"github.com/lockstep-tx/lockstep/coordinator/api/client"
+	"github.com/lockstep-tx/lockstep/region/slot"
+	"github.com/lockstep-tx/lockstep/region/survival"
+)
+
+func twoJournals(t *testing.T) string { return newPostgresDatabase(t) + "," + newPostgresDatabase(t) }
+
+func (d *shardedDeployment) journals() []string { return strings.Split(d.journal, ",") }
+
+func emptyDatabases(t *testing.T, addresses ...string) {
+	for _, address := range addresses {
+		execSQL(t, address, "DROP SCHEMA IF EXISTS public, dtm_barrier CASCADE", "CREATE SCHEMA public")
+	}
+}
+
+func emptyClusters(t *testing.T, clusters ...*etcdCluster) {
+	for _, c := range clusters {
+		member := c.members[0]
+		member.kill()
+		noError(t, os.RemoveAll(member.cmd.Args[slices.Index(member.cmd.Args, "--data-dir")+1]))
+		c.restart(0)
+	}
+}
+
+func (d *shardedDeployment) killEast() {
+	d.second.kill()
+	d.killRegion("east")
+}
+
+func (d *shardedDeployment) reviveEast() {
+	d.revive("east")
+	d.second.restart()
+}
+
+// wantListed pages through east's transactions.
+func (d *shardedDeployment) wantListed(l *load) {
+	missing, c := maps.Clone(l.ok), d.coord["east"].client()
+	for cursor, isFirst := "", true; isFirst || cursor != ""; isFirst = false {
+		page, next, err := c.List(d.t.Context(), &apipb.ListRequest{PageSize: 17, PageToken: cursor})
+		noError(d.t, err)
+		for _, tx := range page {
+			delete(missing, tx.GetGid())
+		}
+		cursor = next
+	}
+	if len(missing) > 0 {
+		d.t.Errorf("east does not list %d of %d payments", len(missing), len(l.ok))
+	}
+}
+
+// splitJournal follows the procedure in docs/scaling.md. East keeps most of its slots, as a single region would.
+func (d *shardedDeployment) splitJournal() {
+	t, east, old := d.t, d.coord["east"], d.journal
+	d.journal = twoJournals(t)
+	args := append(shardArgs(d.journal, 0, d.etcd[0]), "--region", "east", "--regions-file", d.file)
+	split := []string{"journal", "split", "--from", old, "--to", d.journals()[0], "--to", d.journals()[1]}
+	wantServeRefused(t, "use lockstep journal split", args...)
+	runCLI(t, 1, "a coordinator is using the journal", split...)
+	d.run("handover", "--from", "east", "--to", "west", "--max-lag", "30s", "--slots", d.usedSlots())
+	east.kill()
+	runCLI(t, 0, "the journal is split", split...)
+	d.transfer("west", "meanwhile", 1)
+	wantServeRefused(t, "was retired", east.args...)
+	east.args = args
+	east.restart()
+	runCLI(t, 0, "No loss", "journal", "check", "--admin-addr", east.addr.Admin)
+	d.run("failback", "--from", "west", "--to", "east", "--slots", d.usedSlots(), "--max-lag", "30s")
+}
+
+func (d *shardedDeployment) loseJournal(lost int) {
+	t, east, name := d.t, d.coord["east"], fmt.Sprint("journal database ", lost)
+	d.setReachable(d.journals()[lost], false)
+	d.awaitOutput("region status", true, name)
+	runCLI(t, 1, name+" connection", append([]string{"doctor"}, east.args...)...)
+	for _, round := range []string{"down", "restarted"} {
+		if round == "restarted" {
+			east.kill()
+			east.restart() // This waits for readiness.
+		}
+		ids := d.eastIn(lost)
+		_, beginErr := east.client().Execute(t.Context(), d.payment("refused", ids[0], ids[0], ids[1], 7), client.Settled)
+		_, _, listErr := east.client().List(t.Context(), &apipb.ListRequest{PageSize: 1000})
+		for _, err := range []error{beginErr, listErr} {
+			if err == nil || !client.Retryable(err) || !strings.Contains(err.Error(), name) {
+				t.Fatalf("%s: got %v, want a retryable error with %q", round, err, name)
+			}
+		}
+		d.transfer("east", round, 1-lost)
+		d.level(time.Minute)
+	}
+	d.awaitOutput("drift verify", false, name)
+	d.setReachable(d.journals()[lost], true)
+	d.transfer("east", "refused", lost)
+}
+
+func TestAJournalIsSplitAndOneDatabaseStopsOnlyItsSlots(t *testing.T) {
+	t.Parallel()
+	d := newShardedDeployment(t, 1)
+	l := d.pay(1)
+	l.payMore(40)
+	l.end(time.Minute, d.more)
+	d.splitJournal()
+	d.loseJournal(0)
+	l.exact(l.ok, d.more, time.Minute)
+
+	gid := "{" + d.eastIn(1)[0] + "}meanwhile"
+	execSQL(t, d.journals()[1], "DELETE FROM lockstep_journal WHERE gid = '"+gid+"'")
+	d.awaitOutput("drift verify", false, gid)
+	d.repairDrift()
+	l.ok[gid] = nil
+	d.wantListed(l)
+	d.awaitOutput("region verify", true)
+}
+
+func TestARegionWithTwoOfEachStoreIsRestored(t *testing.T) {
+	t.Parallel()
+	d := shardedDeploymentOn(t, twoJournals(t), 2)
+	location := filepath.Join(t.TempDir(), "east")
+	backup := func(verb, journal string) []string {
+		return append([]string{"backup", verb, "region", location, "--region", "east", "--regions-file", d.file,
+			"--participant-db", "wallet.0=" + d.databases[0], "--participant-db", "wallet.1=" + d.databases[1]}, shardArgs(journal, 0, d.etcd...)...)
+	}
+	runCLI(t, 1, "created as number 0 of 2", backup("create", d.journals()[0])...)
+	l := d.pay(1)
+	l.payMore(20)
+	runCLI(t, 0, "journal-1.dump", backup("create", d.journal)...)
+	l.payMore(20)
+	l.end(time.Minute, d.more)
+
+	d.killEast()
+	emptyDatabases(t, append(d.journals(), d.databases...)...)
+	emptyClusters(t, d.etcd...)
+	d.region(0, "", "failover", "--from", "east", "--to", "west", "--confirm-region", "east", "--plan", "any", "--fenced-by", "power", "--at-risk", "allow")
+	runCLI(t, 1, "the backup has 2 journal databases", backup("restore", d.journals()[0])...)
+	runCLI(t, 0, "region recover", backup("restore", d.journal)...)
+	d.reviveEast()
+	d.recoverRegion(0, "has recovered", "east", "--disks-lost", "--confirm-region", "east")
+	d.transfer("east", "restored", 0)
+	d.transfer("east", "restored", 1)
+	l.exact(l.ok, d.more, time.Minute)
+	d.wantListed(l)
+}
+
+func TestASingleRegionWithTwoOfEachStoreIsRestored(t *testing.T) {
+	t.Parallel()
+	r := &shardedRegion{t: t, journal: twoJournals(t), etcd: []*etcdCluster{startEtcdMember(t), startEtcdMember(t)}, bank: newBank(t)}
+	for i := range r.etcd {
+		r.coord = append(r.coord, start(t, shardArgs(r.journal, i, r.etcd...)...))
+		r.commit(i, idInShard("kept", i))
+	}
+	journals, location := strings.Split(r.journal, ","), filepath.Join(t.TempDir(), "backup")
+	eventually(t, time.Minute, "both databases have a row", func() bool { return finishedRows(t, journals[0])*finishedRows(t, journals[1]) > 0 })
+	runCLI(t, 0, "etcd-1.snapshot", append([]string{"backup", "create", "region", location}, r.coord[0].args...)...)
+	if manifest, err := os.ReadFile(filepath.Join(location, "manifest.json")); err != nil || !strings.Contains(string(manifest), `"version":3`) {
+		t.Errorf("an older release would accept %.40s: %v", manifest, err)
+	}
+	for i, c := range r.coord {
+		r.commit(i, idInShard("lost", i))
+		c.kill()
+	}
+	emptyDatabases(t, journals[0]) // An interrupted restore leaves this state too.
+	wantServeRefused(t, "journal database 0 is empty", r.coord[0].args...)
+	emptyDatabases(t, journals...)
+	emptyClusters(t, r.etcd...)
+	runCLI(t, 0, "LOST WINDOW", append([]string{"backup", "restore", "region", location}, r.coord[0].args...)...)
+	for i, c := range r.coord {
+		c.restart()
+		r.commit(i, idInShard("kept", i))
+		if _, err := r.execute(t.Context(), c.client(), idInShard("lost", i)); err == nil || !strings.Contains(err.Error(), "has lost") {
+			t.Errorf("a gid from the lost window in cluster %d: %v", i, err)
+		}
+	}
+	runCLI(t, 0, "", "journal", "accept-loss", "--admin-addr", r.coord[0].addr.Admin)
+	r.commit(0, idInShard("new", 0))
+	r.commit(0, idInShard("new", 1))
+}
+
+func TestARegionWithTwoOfEachStoreRejoins(t *testing.T) {
+	d := shardedDeploymentOn(t, twoJournals(t), 2, surviveFlags...)
+	s, east, older := survivorOf(t, d.deployment), d.coord["east"], newPostgresDatabase(t)
+	d.coord["west"].kill() // It must read the address of east's second coordinator.
+	d.coord["west"].restart()
+	s.awaitProtected()
+	l := s.pay(1)
+	l.payMore(20)
+	s.finish(l)
+	const server = "LOCKSTEP_TEST_POSTGRES_URL"
+	for _, round := range []struct {
+		name   string
+		damage func()
+	}{
+		{"an-empty-etcd-cluster", func() {
+			copyDatabase(t, server, d.journals()[1], older)
+			emptyClusters(t, d.etcd[1])
+		}},
+		{"an-older-journal-database", func() { copyDatabase(t, server, older, d.journals()[1]) }},
+		{"an-empty-journal-database", func() {
+			emptyDatabases(t, d.journals()[0])
+			east.args = append(east.args, rebindFlag(t, wantServeRefused(t, "journal database 0 is empty", east.args...)))
+		}},
+		{"no-data", func() {
+			emptyDatabases(t, append(d.journals(), d.databases...)...)
+			emptyClusters(t, d.etcd...)
+		}},
+	} {
+		t.Log("east returns with", round.name)
+		d.killEast()
+		s.await("west has all slots", func(_ survival.Roster, owners *slot.Map) bool { return activeSlots(owners)["west"] == slot.Count })
+		d.transfer("west", "before-"+round.name, 1)
+		round.damage()
+		s.forgetFailovers("east")
+		d.reviveEast()
+		s.awaitProtected()
+		d.transfer("east", round.name, 0)
+		d.transfer("east", round.name, 1)
+		l.exact(l.ok, d.more, time.Minute)
+		d.wantListed(l)
+	}
+}
