@@ -53,13 +53,17 @@ func (a *unattended) Effective(ctx context.Context) (Evidence, error) {
 	if err != nil {
 		return killed, err
 	}
+	return a.awaitFailover(ctx, killed)
+}
+
+func (a *unattended) awaitFailover(ctx context.Context, outage Evidence) (Evidence, error) {
 	survivor := a.heir()
 	if _, err := a.e.Deployment.AwaitSurvival(ctx, a.e.wait(automaticStepLimit), func(s proc.Survival) bool { return s.Active[survivor.Name] == slot.Count }); err != nil {
-		return killed, broken(ctx, "the survivor takes all slots without a command", err)
+		return outage, broken(ctx, "the survivor takes all slots without a command", err)
 	}
-	killed.What += "; " + survivor.Name + " has taken all slots without a command"
+	outage.What += "; " + survivor.Name + " has taken all slots without a command"
 	return until(ctx, a.e.wait(30*time.Second), func() (Evidence, bool, error) {
-		return killed, slices.ContainsFunc(survivor.Tap.Calls(), func(c tap.Call) bool { return a.heirs(&c) }), nil
+		return outage, slices.ContainsFunc(survivor.Tap.Calls(), func(c tap.Call) bool { return a.heirs(&c) }), nil
 	})
 }
 

@@ -31,10 +31,13 @@ func (b *builder) planArbiter() task {
 
 // planEtcd adds the members of an etcd cluster to nodes, and returns the task that starts them.
 func (b *builder) planEtcd(nodes *[]*Node, cluster string) task {
-	names := []string{cluster}
 	if b.etcdMembers == 3 {
-		names = []string{cluster + "-0", cluster + "-1", cluster + "-2"}
+		return b.planMembers(nodes, cluster+"-0", cluster+"-1", cluster+"-2")
 	}
+	return b.planMembers(nodes, cluster)
+}
+
+func (b *builder) planMembers(nodes *[]*Node, names ...string) task {
 	var peers []string
 	for _, name := range names {
 		peers = append(peers, name+"="+b.peerAddress(name))

@@ -20,6 +20,8 @@ type Compact struct {
 	LateGateway bool
 	// Links puts Deployment.Links between the regions, also where a coordinator calls the other region's participant.
 	Links bool
+	// Journals is the number of journal databases in each region; see Region.Journals. 0 means one.
+	Journals int
 }
 
 // Service is a replicated participant. Region.Wallet is its process.
@@ -75,7 +77,12 @@ func (b *builder) planSharedPostgres(r *Region) task {
 	r.Database = b.cfg.Compact.Postgres
 	return func(ctx context.Context) (err error) {
 		suffix := "_" + r.Name + "_" + strings.ToLower(rand.Text()[:4])
-		for name, address := range map[string]*string{"journal" + suffix: &r.Journal, b.service.Name + suffix: &r.DB} {
+		databases := map[string]*string{"journal" + suffix: &r.Journal, b.service.Name + suffix: &r.DB}
+		r.moreJournals = make([]string, max(b.cfg.Compact.Journals-1, 0))
+		for i := range r.moreJournals {
+			databases[fmt.Sprint("journal", i+1, suffix)] = &r.moreJournals[i]
+		}
+		for name, address := range databases {
 			if *address, err = r.Database.CreateDatabase(ctx, name); err != nil {
 				return err
 			}

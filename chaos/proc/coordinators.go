@@ -42,6 +42,9 @@ func (b *builder) planCoordinators(i int, r *Region) task {
 
 // storeFlags connect a region's nth coordinator to its etcd, its journal and its peer.
 func (b *builder) storeFlags(r *Region, n int, name string) []string {
+	if r.isSpread {
+		return r.spreadFlags(n)
+	}
 	if len(r.Etcd) > 0 {
 		var links []*netproxy.Link
 		etcd := b.via(&links, name+"/etcd", listening(r.Etcd)...)
@@ -50,7 +53,7 @@ func (b *builder) storeFlags(r *Region, n int, name string) []string {
 	}
 	dir := b.dataDir(r, Coordinator, name)
 	if r.Journal != "" {
-		return []string{"--embedded", "--data-dir", dir, "--journal-url", r.Journal}
+		return append([]string{"--embedded", "--data-dir", dir}, journalFlags(r.Journals())...)
 	}
 	r.Journal = "sqlite:" + filepath.Join(dir, "journal.db")
 	return []string{"--embedded", "--data-dir", dir}

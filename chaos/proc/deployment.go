@@ -49,6 +49,8 @@ type Config struct {
 	Journal string
 	// SecondJournal gives the second region a pair too. It requires Pair.
 	SecondJournal string
+	// Spread, if set, replaces Pair, the journals and Wallets.
+	Spread *Spread
 	// Three gives the arbiter, and the etcd of a region with two coordinators, three members each instead of one.
 	Three bool
 	// Survive gives the default topology SurviveFlags. It requires Three.
@@ -125,6 +127,11 @@ type Region struct {
 	DatabaseLink   *netproxy.Link
 	DatabaseVolume *volume.Volume
 	SecondBroker   *Node
+	// JournalLinks lead from the coordinators to each of Journals. Config.Spread sets them.
+	JournalLinks []*netproxy.Link
+
+	isSpread                              bool
+	moreJournals, moreDBs, linkedJournals []string
 }
 
 // Disk is a volume and the process whose data are on it.

@@ -67,6 +67,9 @@ func (b *builder) walletCommand(i int, r *Region, listen string) []string {
 		r.DB = "sqlite:" + filepath.Join(b.dataDir(r, Wallet, ""), "wallet-"+r.Name+".db")
 	}
 	command := []string{"lockstep-participants", "wallet", "--db", r.DB, "--listen", listen}
+	for _, db := range r.moreDBs {
+		command = append(command, "--db", db)
+	}
 	if r.Barrier != "" {
 		command = append(command, "--barrier-schema", r.Barrier)
 	}

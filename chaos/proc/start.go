@@ -124,7 +124,7 @@ func (b *builder) chooseLayout() layout {
 	if b.cfg.Pair {
 		l.pairs = 1
 	}
-	if b.cfg.SecondJournal != "" {
+	if b.cfg.SecondJournal != "" || b.cfg.Spread != nil {
 		l.pairs = 2
 	}
 	if b.cfg.Three {
@@ -216,7 +216,9 @@ func (b *builder) planStores() []task {
 		if b.databases != nil {
 			tasks = append(tasks, b.databases(r))
 		}
-		if i < b.pairs {
+		if b.cfg.Spread != nil {
+			tasks = append(tasks, b.planSpread(i, r)...)
+		} else if i < b.pairs {
 			tasks = append(tasks, b.planEtcd(&r.Etcd, "etcd-"+r.Name))
 		}
 	}

@@ -53,7 +53,9 @@ func (r *running) lacks() string {
 		return "it runs the version before beside this one, and there is none: --previous DIR (deploy/dev/previous.sh DIR builds it, where the clone has it)"
 	case r.s.Files && r.wallets() != "":
 		return "it erases the files that the wallets are in, and they are on a server"
-	case r.s.Pair && r.o.Journal == "":
+	case r.s.Spread && r.o.Participant != nil:
+		return "it spreads our wallets over two databases, and another participant runs"
+	case (r.s.Pair || r.s.Spread) && r.o.Journal == "":
 		return "two coordinators share a journal on PostgreSQL: set LOCKSTEP_TEST_POSTGRES_URL"
 	case r.s.Own != OnSQLite && r.o.Devctl == "":
 		return "it needs a database server of its own: set LOCKSTEP_TEST_DEVCTL, or run it by bin/devctl run --"
@@ -133,8 +135,18 @@ func (r *running) databases(ctx context.Context, cfg *proc.Config) (drop func() 
 	if r.s.SecondPair {
 		one(&cfg.SecondJournal, nil, r.o.Journal, "journal")
 	}
-	one(&cfg.Wallets[0], &cfg.Barriers[0], r.wallets(), "east")
-	one(&cfg.Wallets[1], &cfg.Barriers[1], r.wallets(), "west")
+	if r.s.Spread {
+		two := func(name string) []string {
+			addresses := make([]string, 2)
+			one(&addresses[0], nil, r.o.Journal, name)
+			one(&addresses[1], nil, r.o.Journal, name)
+			return addresses
+		}
+		cfg.Spread = &proc.Spread{Journals: [2][]string{two("journal"), two("journal")}, Wallets: [2][]string{two("east"), two("west")}}
+	} else {
+		one(&cfg.Wallets[0], &cfg.Barriers[0], r.wallets(), "east")
+		one(&cfg.Wallets[1], &cfg.Barriers[1], r.wallets(), "west")
+	}
 	if p := cfg.Participant; p != nil && r.s.retries == nil {
 		cfg.Others = make([][2]proc.Database, len(p.Others))
 		for i := range cfg.Others {

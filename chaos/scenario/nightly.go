@@ -1,6 +1,7 @@
 package scenario
 
 import (
+	"slices"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/chaos/fault"
@@ -9,7 +10,7 @@ import (
 
 // Nightly are the scenarios that take too long for each pull request, in the order in which they run.
 func Nightly() []Scenario {
-	return append([]Scenario{
+	return slices.Concat([]Scenario{
 		{ID: "M2", Title: "cancels whose tries never arrive", Fault: fault.CancelFirst(false), Hold: 2 * time.Second, Arms: armed("I3"), TryLimit: 500 * time.Millisecond},
 		{ID: "P2-postgres", Title: "SIGKILL of the coordinator at each phase of a transaction, with wallets on PostgreSQL", Fault: fault.Phases{}, Hold: 500 * time.Millisecond, Arms: armed("I3", "I5", "I6", "I8", "I9"), Own: OnPostgreSQL, Brokers: true},
 		{ID: "P3", Title: "all processes of a region are killed at once", Fault: fault.Region(), Hold: time.Second, Arms: armed("I3", "I8"), Crash: true},
@@ -74,5 +75,5 @@ func Nightly() []Scenario {
 		{ID: "X1", Title: "one to four random overlapping faults, first draw", Fault: fault.Sink{Draw: 1}, Arms: armed("I3"), Pair: true, Three: true, Brokers: true, TryLimit: 2 * time.Second},
 		{ID: "X1-2", Title: "one to four random overlapping faults, second draw", Fault: fault.Sink{Draw: 2}, Arms: armed("I3"), Pair: true, Three: true, Brokers: true, TryLimit: 2 * time.Second},
 		{ID: "X1-3", Title: "one to four random overlapping faults, third draw", Fault: fault.Sink{Draw: 3}, Arms: armed("I3"), Pair: true, Three: true, Brokers: true, TryLimit: 2 * time.Second},
-	}, retryScenarios()...)
+	}, retryScenarios(), spreadScenarios())
 }

@@ -63,7 +63,7 @@ func (r *running) snapshots(ctx context.Context) (stop func()) {
 	for _, region := range r.d.Regions {
 		wg.Go(func() {
 			for sleep(ctx, snapshotEvery) {
-				s, err := check.ReadSnapshot(ctx, region.Name, region.DB, r.log.Now)
+				s, err := r.readSnapshot(ctx, region)
 				if err != nil {
 					continue // the arming condition counts those that came
 				}
@@ -75,7 +75,7 @@ func (r *running) snapshots(ctx context.Context) (stop func()) {
 		wg.Go(func() {
 			for rest := glimpseEvery; !r.d.Foreign && sleep(ctx, rest); {
 				began := time.Now()
-				g, err := check.ReadGlimpse(ctx, region.Name, region.DB, region.Barrier, r.log.Now)
+				g, err := r.readGlimpse(ctx, region)
 				rest = max(glimpseEvery, glimpseShare*time.Since(began))
 				if err != nil {
 					continue // a database that a fault keeps away has the same branches afterwards
@@ -89,7 +89,7 @@ func (r *running) snapshots(ctx context.Context) (stop func()) {
 			seen := map[[2]int64]check.Reach{}
 			for rest := reachEvery; sleep(ctx, rest); {
 				began := time.Now()
-				now, err := check.ReadReaches(ctx, region.Name, region.Journal, r.log.Now)
+				now, err := r.readReaches(ctx, region)
 				rest = reachEvery
 				if r.recovering.Load() { // This read grows with the journal. It must not take the CPU time of the load that is being measured.
 					rest = max(reachEvery, glimpseShare*time.Since(began))

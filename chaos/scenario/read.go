@@ -12,7 +12,7 @@ import (
 // journals reads both.
 func (r *running) journals(ctx context.Context) (decided []check.Decided, events []check.Event, err error) {
 	for _, region := range r.d.Regions {
-		d, e, rerr := check.ReadJournal(ctx, region.Name, region.Journal)
+		d, e, rerr := readJournal(ctx, region)
 		decided, events, err = append(decided, d...), append(events, e...), errors.Join(err, rerr)
 	}
 	return decided, events, err
@@ -27,7 +27,7 @@ func (r *running) lag(ctx context.Context) int {
 	// One is read after the other: what the later one lacks of the earlier one, it lacks; so the first is read again in the end.
 	var had []map[event]bool
 	for _, region := range append(r.d.Regions[:], r.d.Regions[0]) {
-		_, events, err := check.ReadJournal(ctx, region.Name, region.Journal)
+		_, events, err := readJournal(ctx, region)
 		if err != nil {
 			return 0
 		}
@@ -76,7 +76,7 @@ func (r *running) level(ctx context.Context) bool {
 	}
 	var first map[string]int64
 	for _, region := range r.d.Regions {
-		s, err := check.ReadSnapshot(ctx, region.Name, region.DB, r.log.Now)
+		s, err := r.readSnapshot(ctx, region)
 		if err != nil {
 			return false
 		}
@@ -185,7 +185,7 @@ func (r *running) read(ctx context.Context) (*check.Evidence, error) {
 			e.Books = append(e.Books, check.Book{Region: region.Name})
 			continue
 		}
-		b, rerr := check.ReadBook(ctx, region.Name, region.DB, region.Barrier)
+		b, rerr := readBook(ctx, region)
 		e.Books, err = append(e.Books, b), errors.Join(err, rerr)
 	}
 	var jerr error

@@ -31,6 +31,8 @@ type Scenario struct {
 	Pair bool
 	// SecondPair gives the other region two coordinators too. It requires Pair.
 	SecondPair bool
+	// Spread gives each region two journal databases, two etcd clusters and two wallet databases. It needs PostgreSQL.
+	Spread bool
 	// Brokers puts links before the regions' own brokers.
 	Brokers bool
 	// Three gives the arbiter, and the etcd of a Pair, three members each.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/chaos/check"
@@ -28,7 +29,9 @@ func (r *running) clusters() map[string][]string {
 	}
 	add("arbiter", r.d.Arbiter)
 	for _, region := range r.d.Regions {
-		add("etcd-"+region.Name, region.Etcd)
+		for i, members := range region.EtcdClusters() {
+			add(strings.TrimSuffix(fmt.Sprint("etcd-", region.Name, "-", i), "-0"), members)
+		}
 	}
 	return out
 }
@@ -108,7 +111,7 @@ func (r *running) lookAtStores(ctx context.Context) (s check.Stores, err error) 
 			s.Views, err = append(s.Views, v), errors.Join(err, verr)
 		}
 		var rerr error
-		s.Slots, s.Live, rerr = check.ReadRegion(ctx, region.Etcd[0].Addr)
+		s.Slots, s.Live, rerr = readEtcd(ctx, region)
 		err = errors.Join(err, rerr)
 	}
 	return s, err

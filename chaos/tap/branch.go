@@ -44,7 +44,7 @@ func (t *Tap) branch(w http.ResponseWriter, r *http.Request, req *request) {
 		drop(w)
 		return
 	}
-	if rules.Keep && settles && r.URL.Path != settlePath {
+	if rules.Keep && settles && routeOf(r) != settlePath {
 		t.mu.Lock()
 		if len(t.kept) < keptMax {
 			t.kept = append(t.kept, req)

@@ -20,6 +20,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
 // Kind says how a call came to the participant.
@@ -215,13 +217,23 @@ func (t *Tap) serve(w http.ResponseWriter, r *http.Request, participant, to stri
 	req := &request{to: to, method: r.Method, path: r.URL.RequestURI(), header: r.Header.Clone(), body: body}
 	q := r.URL.Query()
 	req.call = Call{Region: t.Region, Participant: participant, Kind: Plain, Gid: q.Get("gid"), Branch: q.Get("branch_id"), Op: q.Get("op")}
-	if req.call.Gid == "" || strings.HasPrefix(r.URL.Path, "/lockstep/") && r.URL.Path != settlePath {
+	if req.call.Gid == "" || strings.HasPrefix(routeOf(r), "/lockstep/") && routeOf(r) != settlePath {
 		t.relay(w, r, req)
 		return
 	}
 	req.call.Slot, req.call.Epoch = fence(r.Header, "Lockstep-Slot", "Lockstep-Epoch")
 	req.call.AccountSlot, req.call.AccountEpoch = fence(r.Header, "Lockstep-Account-Slot", "Lockstep-Account-Epoch")
 	t.branch(w, r, req)
+}
+
+// routeOf returns a request's path without the prefix that selects one of a participant's databases.
+func routeOf(r *http.Request) string {
+	rest, isSelected := strings.CutPrefix(r.URL.Path, slot.DatabasesPath)
+	if !isSelected {
+		return r.URL.Path
+	}
+	_, route, _ := strings.Cut(rest, "/")
+	return "/" + route
 }
 
 func fence(h http.Header, slot, epoch string) (int, int64) {
@@ -240,10 +252,10 @@ func (t *Tap) relay(w http.ResponseWriter, r *http.Request, req *request) {
 		drop(w)
 		return
 	}
-	if r.URL.Path == "/lockstep/mend" || r.URL.Path == "/lockstep/restore" {
-		t.repaired(r.URL.Path, req.body, resp.StatusCode)
+	if routeOf(r) == "/lockstep/mend" || routeOf(r) == "/lockstep/restore" {
+		t.repaired(routeOf(r), req.body, resp.StatusCode)
 	}
-	if r.URL.Path == "/lockstep/mend" && !t.spring(r.Context(), Call{Region: t.Region, Kind: Plain, Op: Mend, Slot: -1, Status: resp.StatusCode}, true) {
+	if routeOf(r) == "/lockstep/mend" && !t.spring(r.Context(), Call{Region: t.Region, Kind: Plain, Op: Mend, Slot: -1, Status: resp.StatusCode}, true) {
 		drop(w)
 		return
 	}
