@@ -49,6 +49,7 @@ func TestSpreadDatabasesLoseRowsIndependently(t *testing.T) {
 		}
 	}
 	must(g.Append(ctx, rows))
+	must(g.Check(ctx, rows[1].Slot, 1))
 	lose(1)
 	lose(0) // The first acceptance has left this receipt.
 	if err := g.Append(ctx, rows[:1]); !errors.Is(err, journal.ErrBatchLost) {
