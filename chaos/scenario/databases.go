@@ -53,9 +53,7 @@ func (r *running) lacks() string {
 		return "it runs the version before beside this one, and there is none: --previous DIR (deploy/dev/previous.sh DIR builds it, where the clone has it)"
 	case r.s.Files && r.wallets() != "":
 		return "it erases the files that the wallets are in, and they are on a server"
-	case r.s.Spread && r.o.Participant != nil:
-		return "it spreads our wallets over two databases, and another participant runs"
-	case (r.s.Pair || r.s.Spread) && r.o.Journal == "":
+	case r.s.Pair && r.o.Journal == "":
 		return "two coordinators share a journal on PostgreSQL: set LOCKSTEP_TEST_POSTGRES_URL"
 	case r.s.Own != OnSQLite && r.o.Devctl == "":
 		return "it needs a database server of its own: set LOCKSTEP_TEST_DEVCTL, or run it by bin/devctl run --"
@@ -138,8 +136,8 @@ func (r *running) databases(ctx context.Context, cfg *proc.Config) (drop func() 
 	if r.s.Spread {
 		two := func(name string) []string {
 			addresses := make([]string, 2)
-			one(&addresses[0], nil, r.o.Journal, name)
-			one(&addresses[1], nil, r.o.Journal, name)
+			one(&addresses[0], nil, r.wallets(), name)
+			one(&addresses[1], nil, r.wallets(), name)
 			return addresses
 		}
 		cfg.Spread = &proc.Spread{Journals: [2][]string{two("journal"), two("journal")}, Wallets: [2][]string{two("east"), two("west")}}

@@ -31,7 +31,7 @@ type Scenario struct {
 	Pair bool
 	// SecondPair gives the other region two coordinators too. It requires Pair.
 	SecondPair bool
-	// Spread gives each region two journal databases, two etcd clusters and two wallet databases. It needs PostgreSQL.
+	// Spread gives each region two journal databases, two etcd clusters and two wallet databases. It requires Own: OnPostgreSQL.
 	Spread bool
 	// Brokers puts links before the regions' own brokers.
 	Brokers bool

@@ -18,6 +18,7 @@ func spreadScenarios() []Scenario {
 	const stores = "; two journal databases, etcd clusters and wallet databases in each region"
 	killed := Unattended()
 	killed.ID, killed.Title, killed.Spread = "O3-spread", killed.Title+stores, true
+	killed.Own = OnPostgreSQL // Its pools would exhaust the connections of a shared server.
 	hung := killed
 	hung.ID, hung.Title = "O3-spread-journal", "a journal database hangs and stops only its slots, until the region is failed over and back without a command"+stores
 	hung.Fault, hung.Crash, hung.Arms = fault.JournalDatabase{}, false, armed("I3")

@@ -10,8 +10,9 @@ import (
 )
 
 func TestGatheredEventsWaitForNoSealAndAFailoverWaitsForThem(t *testing.T) {
+	into := (&area{d: &deployment{t: t}, url: "sqlite:" + t.TempDir() + "/j"}).open()
 	synctest.Test(t, func(t *testing.T) {
-		p, seq := &puller{o: &origin{}, lanes: map[int]*lane{}}, uint64(0)
+		p, seq := &puller{o: &origin{}, into: into, lanes: map[int]*lane{}}, uint64(0)
 		gathers := func(kind record.Kind) bool {
 			seq++
 			return p.gather(&eventlog.Chunk{Messages: []eventlog.Message{{Event: &record.Event{Kind: kind, Epoch: 101, Head: record.Head{Seq: seq}}}}})

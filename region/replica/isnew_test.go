@@ -26,7 +26,7 @@ func TestAnEventIsNewToOnlyOneProcess(t *testing.T) {
 		events := eventsOf(east.tagged("a", 0, 2))
 		for _, read := range []int{2, 4, 4} { // Each process reads the topic from its start.
 			s := west.make(west.open())
-			p := &puller{s: s, o: s.origins[east.index], lanes: map[int]*lane{}}
+			p := &puller{s: s, into: s.cfg.Journal, o: s.origins[east.index], lanes: map[int]*lane{}}
 			p.lane(events[0].Slot)
 			if _, err := p.apply(t.Context(), journal.Batch{Origin: east.index, Offset: -1, Events: events[:read]}); err != nil {
 				t.Fatal(err)
@@ -52,7 +52,7 @@ func TestAPullersBacklogIsNotNew(t *testing.T) {
 			}
 		}
 		s := west.make(west.open())
-		p := &puller{s: s, o: s.origins[east.index], lanes: map[int]*lane{}}
+		p := &puller{s: s, into: s.cfg.Journal, o: s.origins[east.index], lanes: map[int]*lane{}}
 		for i, e := range eventsOf(east.tagged("a", 0, 2)) {
 			offset := int64(i)
 			p.took(&eventlog.Chunk{Next: offset + 1, High: offset + 2})

@@ -109,7 +109,7 @@ func TestAnEventPastASecondForcedSealIsNotAwaited(t *testing.T) {
 		n, first := old[0].Slot, forcedSeal(&old[1])
 		_, next := numbered(old[1].Head, uint64(first.Epoch.Next(east.index)), east.tagged("a", 100, 2))
 		s := west.make(west.open())
-		p := &puller{s: s, o: s.origins[east.index], lanes: map[int]*lane{}, offset: -1}
+		p := &puller{s: s, into: s.cfg.Journal, o: s.origins[east.index], lanes: map[int]*lane{}, offset: -1}
 		deliver := func(events ...record.Event) {
 			for i := range events {
 				p.add(&events[i])
