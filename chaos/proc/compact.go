@@ -24,6 +24,8 @@ type Compact struct {
 	ThreeArbiters bool
 	// Survive adds SurviveFlags, and requires ThreeArbiters. AwaitProtection waits until the mode has begun.
 	Survive bool
+	// Journals is the number of journal databases in each region; see Region.Journals. 0 means one.
+	Journals int
 }
 
 // Service is a replicated participant. Region.Wallet is its process.
@@ -86,7 +88,12 @@ func (b *builder) planSharedPostgres(r *Region) task {
 	r.Database = b.cfg.Compact.Postgres
 	return func(ctx context.Context) (err error) {
 		suffix := "_" + r.Name + "_" + strings.ToLower(rand.Text()[:4])
-		for name, address := range map[string]*string{"journal" + suffix: &r.Journal, b.service.Name + suffix: &r.DB} {
+		databases := map[string]*string{"journal" + suffix: &r.Journal, b.service.Name + suffix: &r.DB}
+		r.moreJournals = make([]string, max(b.cfg.Compact.Journals-1, 0))
+		for i := range r.moreJournals {
+			databases[fmt.Sprint("journal", i+1, suffix)] = &r.moreJournals[i]
+		}
+		for name, address := range databases {
 			if *address, err = r.Database.CreateDatabase(ctx, name); err != nil {
 				return err
 			}

@@ -133,8 +133,18 @@ func (r *running) databases(ctx context.Context, cfg *proc.Config) (drop func() 
 	if r.s.SecondPair {
 		one(&cfg.SecondJournal, nil, r.o.Journal, "journal")
 	}
-	one(&cfg.Wallets[0], &cfg.Barriers[0], r.wallets(), "east")
-	one(&cfg.Wallets[1], &cfg.Barriers[1], r.wallets(), "west")
+	if r.s.Spread {
+		two := func(name string) []string {
+			addresses := make([]string, 2)
+			one(&addresses[0], nil, r.wallets(), name)
+			one(&addresses[1], nil, r.wallets(), name)
+			return addresses
+		}
+		cfg.Spread = &proc.Spread{Journals: [2][]string{two("journal"), two("journal")}, Wallets: [2][]string{two("east"), two("west")}}
+	} else {
+		one(&cfg.Wallets[0], &cfg.Barriers[0], r.wallets(), "east")
+		one(&cfg.Wallets[1], &cfg.Barriers[1], r.wallets(), "west")
+	}
 	if p := cfg.Participant; p != nil && r.s.retries == nil {
 		cfg.Others = make([][2]proc.Database, len(p.Others))
 		for i := range cfg.Others {
