@@ -17,7 +17,11 @@ type sizes map[string]float64
 func readSizes(ctx context.Context, d *proc.Deployment) (sizes, error) {
 	all := sizes{}
 	for _, r := range d.Regions {
-		for kind, url := range map[string]string{"journal": r.Journal, "participant": r.DB} {
+		kinds := map[string]string{r.DB: "participant"}
+		for _, url := range r.Journals() {
+			kinds[url] = "journal"
+		}
+		for url, kind := range kinds {
 			var name string
 			var bytes float64
 			err := bench.Query(ctx, url, `SELECT CASE relkind WHEN 'i' THEN 'index ' ELSE 'table ' END || oid::regclass::text, coalesce(pg_table_size(oid), 0)

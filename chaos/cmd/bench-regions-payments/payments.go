@@ -44,6 +44,7 @@ var ownPhases = []phase{
 	{"ordinary", (*benchmark).ordinary},
 	{"peak", (*benchmark).peakAgainstPrevious},
 	{"distance", (*benchmark).distance},
+	{"journals", (*benchmark).journals},
 	{"stores", (*benchmark).stores},
 	{"backup", (*benchmark).backup},
 	{"features", (*benchmark).features},
