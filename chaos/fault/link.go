@@ -249,9 +249,11 @@ func (a *moved) handover(ctx context.Context, from, to string) error {
 	}
 }
 
-// try hands over once. It does not wait for adoption: the faults race with it, and the checkers judge the accounts.
+// try hands over once. It uses one batch, because a second would wait for the adoption of the first.
+// The faults race with the adoption, and the checkers judge the accounts.
 func (a *moved) try(ctx context.Context, from, to string) (string, error) {
-	out, err := a.e.Deployment.Tool(ctx, "region", "handover", "--context", a.e.Deployment.Regions[0].File, "--from", from, "--to", to, "--slots", a.slots(), "--max-lag", "30s", "--accounts-wait", "1ms")
+	out, err := a.e.Deployment.Tool(ctx, "region", "handover", "--context", a.e.Deployment.Regions[0].File, "--from", from, "--to", to, "--slots", a.slots(),
+		"--batch", fmt.Sprint(a.m.Slots), "--max-lag", "30s", "--accounts-wait", "1ms")
 	if strings.Contains(out, "the slots have moved, but") {
 		return out, nil
 	}

@@ -43,13 +43,14 @@ func TestARegionIsLostBetweenReleaseAndAdoption(t *testing.T) {
 		slots = append(slots, fmt.Sprint(slot.Of(id)))
 	}
 	tool := d.tool(d.move("handover", "east", "west", "--slots", strings.Join(slots, ","), "--batch", "1", "--pause", "500ms", "--accounts-wait", "1s")...)
-	d.awaitMoving(tool, 1)
+	d.watchMove("west", 1) // Any further delay could let the wallets adopt the slot.
 	d.purse["west"].kill()
+	eventually(t, 30*time.Second, "west says that accounts did not come", func() bool { return len(d.unadopted()) > 0 })
+	d.awaitGauge("west", "lockstep_slots_unadopted", 1, 1024)
+	// The checks above overlap with the handover's fixed wait for the adoption.
 	if code := tool.ended(120 * time.Second); code != 1 || !strings.Contains(tool.text(), "are unusable in west") {
 		t.Fatalf("the handover ended with %d:\n%s", code, tool.text())
 	}
-	eventually(t, 30*time.Second, "west says that accounts did not come", func() bool { return len(d.unadopted()) > 0 })
-	d.awaitGauge("west", "lockstep_slots_unadopted", 1, 1024)
 	d.killRegion("east")
 	d.again(d.purse, "west")
 

@@ -2,6 +2,7 @@ package branch
 
 import (
 	"context"
+	"database/sql"
 	"fmt"
 	"io"
 	"net/http"
@@ -22,6 +23,11 @@ type historyKeeper interface {
 	HistoryRows(ctx context.Context) (int64, error)
 	LostReleases(ctx context.Context, slots []int) (map[int]int64, error)
 	ResetHomes(ctx context.Context, homes []storecheck.Home) error
+}
+
+// releaseGuard is the part of package replicated that keeps a slot from moving while an account's adoption is incomplete.
+type releaseGuard interface {
+	RequireAdopted(ctx context.Context, tx *sql.Tx, slots []int) error
 }
 
 // historyKeeper returns nil if any branch is not the keeper's own, because only barrier rows remember that branch's calls.

@@ -168,6 +168,11 @@ func (p *Participant) release(ctx context.Context, h barrier.Home) error {
 		return fmt.Errorf("%w: this participant's accounts cannot be moved", barrier.ErrInvalid)
 	}
 	return p.barrier.Release(ctx, h.Slot, h.Epoch, func(tx *sql.Tx, rows []barrier.Row) (json.RawMessage, error) {
+		if guard, ok := p.movable.(releaseGuard); ok {
+			if err := guard.RequireAdopted(ctx, tx, []int{h.Slot}); err != nil {
+				return nil, err
+			}
+		}
 		return p.movable.Take(ctx, tx, h.Slot, rows)
 	})
 }

@@ -155,7 +155,7 @@ func (s *store) readPage(ctx context.Context, in history.Read) (page history.Pag
 		if releases, err = s.readReceipts(ctx, tx, ownRelease, in.Slots); err != nil || !in.Releasable {
 			return err
 		}
-		return s.requireAdopted(ctx, tx, in.Slots)
+		return s.RequireAdopted(ctx, tx, in.Slots)
 	}); err != nil {
 		return page, err
 	}

@@ -23,7 +23,7 @@ func (s *store) ReleaseLive(ctx context.Context, homes []barrier.Home) error {
 		for _, l := range slots {
 			receipts[l.Slot] = receipt{released: l.Epoch}
 		}
-		if err := s.requireAdopted(ctx, tx, slices.Sorted(maps.Keys(receipts))); err != nil {
+		if err := s.RequireAdopted(ctx, tx, slices.Sorted(maps.Keys(receipts))); err != nil {
 			return err
 		}
 		if err := s.writeReceipts(ctx, tx, ownRelease, receipts); err != nil {

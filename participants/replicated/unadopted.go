@@ -38,7 +38,8 @@ func (s *store) blockWithHolds(ctx context.Context, tx *sql.Tx, m movedAccount, 
 	return nil
 }
 
-func (s *store) requireAdopted(ctx context.Context, tx *sql.Tx, slots []int) error {
+// RequireAdopted must precede a planned release. A demotion must not use it, because the new home already serves.
+func (s *store) RequireAdopted(ctx context.Context, tx *sql.Tx, slots []int) error {
 	blocks, err := s.barrier.Unadopted(ctx, tx, slots)
 	if err != nil || len(blocks) == 0 {
 		return err

@@ -3,15 +3,23 @@ package replicated_test
 import (
 	"context"
 	"fmt"
+	"math"
+	"net/http"
+	"net/http/httptest"
+	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/region/arbiter"
 	"github.com/lockstep-tx/lockstep/region/arbiter/arbitertest"
+	"github.com/lockstep-tx/lockstep/region/history"
 	"github.com/lockstep-tx/lockstep/region/place"
+	"github.com/lockstep-tx/lockstep/region/protocol"
+	"github.com/lockstep-tx/lockstep/region/reconcile"
 	"github.com/lockstep-tx/lockstep/region/registry"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
@@ -166,4 +174,79 @@ func TestAnAdoptionDoesNotReadAllPostings(t *testing.T) {
 	west.adopt(202, "", release)
 	must(t, c.Repair(t.Context(), ann))
 	west.want(900, 0, 100)
+}
+
+func TestABlockedAccountStopsAFullReleaseButNoDemotion(t *testing.T) {
+	withHistory(t, func(t *testing.T, east, west *site) {
+		east.payLongAgo("old", 100)
+		handOverBlocked(t, east, west)
+		west.fails("/lockstep/release", fmt.Sprintf(`[{"slot":%d,"epoch":300}]`, annSlot), "cannot move")
+		west.ok("POST", "/lockstep/homes", fmt.Sprintf(`[{"slot":%d,"epoch":301}]`, annSlot))
+	})
+}
+
+// withoutAccountActions rejects the actions by account as unknown, like release d8093132.
+func (s *site) withoutAccountActions() history.Endpoint {
+	server := httptest.NewServer(s.handler)
+	s.t.Cleanup(server.Close)
+	return func(ctx context.Context, path string, body []byte) ([]byte, error) {
+		return protocol.Client{HTTP: server.Client(), Endpoint: server.URL}.Do(ctx, http.MethodPost, strings.Replace(path, "-account", "-unknown", 1), body)
+	}
+}
+
+func TestAnOlderParticipantGetsAllPostingsOfTheSlot(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct{ oldSource, released bool }{{false, false}, {false, true}, {true, false}, {true, true}} {
+		east, west := newSite(t, sqlite, true), newSite(t, sqlite, false)
+		for _, s := range []*site{east, west} {
+			s.open(1000)
+			s.enable()
+		}
+		east.do("old", 100, "try", "confirm")
+		east.exec("INSERT INTO " + east.p.Barrier().Table() + " (id, trans_type, gid, branch_id, op, barrier_id, reason) VALUES (200000, 'tcc', 'other', '01', 'confirm', '01', 'confirm')")
+		mixed := catchUp(east, west)
+		if c.oldSource {
+			mixed.Source = east.withoutAccountActions()
+		} else {
+			mixed.Target = west.withoutAccountActions()
+		}
+		if !c.released {
+			must(t, mixed.Prepare(t.Context(), []int{annSlot}))
+		}
+		release := east.releaseLive(200)
+		must(t, mixed.Complete(t.Context(), []int{annSlot}))
+		west.adopt(202, "", release)
+		west.do("next", 1, "try")
+		west.want(899, 1, 100)
+	}
+}
+
+func TestAScanReportsABlockOnlyIfItStays(t *testing.T) {
+	withHistory(t, func(t *testing.T, east, west *site) {
+		east.payLongAgo("old", 100)
+		handOverBlocked(t, east, west)
+		west.do("old", 100, "apply")
+		var auditsUntilRepair atomic.Int64
+		participant := west.handler
+		repairing := http.NewServeMux()
+		repairing.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
+			if r.URL.Path == protocol.Audit && auditsUntilRepair.Add(-1) == 0 {
+				if err := catchUp(east, west).Repair(r.Context(), ann); err != nil {
+					t.Error(err)
+				}
+			}
+			participant.ServeHTTP(w, r)
+		})
+		west.handler = repairing
+		s := newScanner(t, nil, east, west)
+		s.r.Owners[annSlot] = slot.Owner{Region: "west", Epoch: 202}
+		for _, audits := range []int64{0, 4} {
+			auditsUntilRepair.Store(audits)
+			rep, err := s.r.Detect(t.Context(), 0, math.MaxInt64/2)
+			must(t, err)
+			if reported := slices.ContainsFunc(rep.Findings, func(f reconcile.Finding) bool { return f.Gid == "adoption" }); reported != (audits == 0) {
+				t.Errorf("with a repair at audit %d (0 is never), the block is reported: %v; skipped: %q", audits, reported, rep.Skipped)
+			}
+		}
+	})
 }

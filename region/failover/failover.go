@@ -185,7 +185,9 @@ func (r *Run) All() []int {
 // Observed is what was read before a step.
 type Observed struct {
 	AtMillis int64
-	Owners   *slot.Map
+	// SinceMillis is when this driver began to observe. Time without a driver does not count against the plan's patience.
+	SinceMillis int64
+	Owners      *slot.Map
 	// Reached says whether the target's journal has everything up to a slot's seal.
 	Reached func(n int) bool
 	// Serves says whether the target has served a request in the slot since it was given. Answered is when the last answer to
@@ -252,7 +254,7 @@ func Next(r Run, o Observed) Step {
 	}
 	step := nextPlanned(r, o)
 	// The source undoes a batch at its deadline. This limit covers a source that cannot, and a target that does not serve.
-	isOverdue := r.StartedMillis != 0 && o.AtMillis-max(r.StartedMillis, r.GivenMillis) > r.Plan.Patience().Milliseconds()
+	isOverdue := r.StartedMillis != 0 && o.AtMillis-max(r.StartedMillis, r.GivenMillis, o.SinceMillis) > r.Plan.Patience().Milliseconds()
 	if step.Act == Wait && isOverdue {
 		return abort(r, o, fmt.Sprintf("slots %v have not passed the step %q within %v", r.Current(), step.Why, r.Plan.Patience()))
 	}

@@ -22,6 +22,11 @@ func TestAStalledBatchAbortsTheMoveAndIsNeverGiven(t *testing.T) {
 		if s := Next(m.runs, o); s.Act != Wait {
 			t.Errorf("%s, within the limit: %v", c.owner.Status, s.Act)
 		}
+		o.SinceMillis = 2 * o.AtMillis
+		o.AtMillis = o.SinceMillis + m.runs.Plan.Patience().Milliseconds()
+		if s := Next(m.runs, o); s.Act != Wait {
+			t.Errorf("%s, within the limit after a late resume: %v", c.owner.Status, s.Act)
+		}
 		o.AtMillis++
 		if s := Next(m.runs, o); s.Run.Status != Aborting || Next(s.Run, o).Act != c.then {
 			t.Errorf("%s, past the limit: %s, and then %v", c.owner.Status, s.Run.Status, Next(s.Run, o).Act)

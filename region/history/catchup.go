@@ -11,7 +11,7 @@ import (
 )
 
 // The windows of postings, in barrier rows: from a few seconds of traffic to about a minute. The first fits into one page.
-// Only Restore reads everything.
+// Only Restore, and a comparison with an older participant, read everything.
 const (
 	narrowWindow = 1536
 	middleWindow = 8 << 10
@@ -78,6 +78,7 @@ func (c CatchUp) Complete(ctx context.Context, slots []int) error {
 
 // CompleteEach is Complete, and calls adopt as soon as some slots are ready, so that a slot that differs delays no equal one.
 // Payments are paused, so it reads no posting before the wide window. Repair copies those later.
+// The exception is a participant that is too old for Repair.
 func (c CatchUp) CompleteEach(ctx context.Context, slots []int, adopt func(ready []int) error) error {
 	ctx, cancel := context.WithTimeout(ctx, completeWithin)
 	defer cancel()
@@ -190,10 +191,16 @@ type reconciliation struct {
 	CatchUp
 	slot     int
 	released bool
+	// replayed means that every posting of the slot was copied.
+	replayed bool
 }
 
 // reconcile gives the target the state of each account that has the same postings. After the release it blocks the others.
 func (r *reconciliation) reconcile(ctx context.Context, ids []string) error {
+	byAccount, err := r.copiesByAccount(ctx)
+	if err != nil {
+		return err
+	}
 	for attempt := 1; ; attempt++ {
 		records, err := Ask[json.RawMessage](ctx, r.Source, DoExport, Selection{Accounts: ids})
 		if err != nil {
@@ -203,18 +210,24 @@ func (r *reconciliation) reconcile(ctx context.Context, ids []string) error {
 		if _, err := r.copy(ctx, Read{Slots: []int{r.slot}, Window: wideWindow}, Write{}); err != nil {
 			return err
 		}
-		differences, err := Ask[map[string]Difference](ctx, r.Target, DoImport, Import{Slot: r.slot, Records: records, Block: r.released})
-		if err != nil || r.released {
+		block := r.released && (byAccount || attempt == attempts) // Without Repair, a block needs an operator.
+		differences, err := Ask[map[string]Difference](ctx, r.Target, DoImport, Import{Slot: r.slot, Records: records, Block: block})
+		if err != nil || block {
 			return err
 		}
-		maps.DeleteFunc(differences, func(_ string, d Difference) bool { return d.Ahead })
+		maps.DeleteFunc(differences, func(_ string, d Difference) bool { return d.Ahead && !r.released })
 		if ids = slices.Sorted(maps.Keys(differences)); len(ids) == 0 {
 			return nil
 		}
-		switch attempt {
-		case attempts:
+		switch {
+		case attempt == attempts:
 			return fmt.Errorf("%w: %s", ErrRefused, differences[ids[0]].Cause)
-		case attempts / 2:
+		case attempt == attempts/2 && !byAccount && !r.replayed:
+			if _, err := r.copy(ctx, Read{Slots: []int{r.slot}, Window: wholeWindow, Rewind: true}, Write{}); err != nil {
+				return fmt.Errorf("copy all postings: %w", err)
+			}
+			r.replayed = true
+		case attempt == attempts/2 && byAccount:
 			for _, id := range ids {
 				if err := r.copyAccount(ctx, AccountPage{Account: id}); err != nil {
 					return fmt.Errorf("%s; copy its postings: %w", differences[id].Cause, err)

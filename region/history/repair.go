@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 )
 
@@ -31,6 +32,20 @@ func (c CatchUp) Repair(ctx context.Context, id string) error {
 		return err
 	}
 	return c.unblock(ctx, id)
+}
+
+// copiesByAccount reports whether both participants serve this file's actions. It names no account, so it reads no posting.
+func (c CatchUp) copiesByAccount(ctx context.Context) (bool, error) {
+	for _, at := range []Endpoint{c.Target, c.Source} {
+		switch _, err := Ask[AccountPage](ctx, at, DoReadAccount, AccountPage{}); {
+		case err == nil:
+		case strings.Contains(err.Error(), "is not an action"): // Release d8093132 has no code of its own for this.
+			return false, nil
+		default:
+			return false, fmt.Errorf("check whether both regions can copy by account: %w", err)
+		}
+	}
+	return true, nil
 }
 
 func (c CatchUp) copyAccount(ctx context.Context, from AccountPage) (err error) {

@@ -77,6 +77,9 @@ func (r *Reconciler) compareState(ctx context.Context, rep *Report, name string,
 		wait := cmp.Or(r.Moving, time.Second)
 		rep.waited += wait
 		if err = sleep(ctx, wait); err == nil {
+			err = first.awaitRepairs(ctx, regions, wait)
+		}
+		if err == nil {
 			second, err = r.scanState(ctx, rep, name, regions, since)
 		}
 	}

@@ -7,7 +7,10 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"strings"
+	"time"
 
+	"github.com/lockstep-tx/lockstep/region/history"
 	"github.com/lockstep-tx/lockstep/region/protocol"
 	"github.com/lockstep-tx/lockstep/region/rowdiff"
 	"github.com/lockstep-tx/lockstep/region/slot"
@@ -45,11 +48,56 @@ func (s *stateScan) blocks(ctx context.Context, region string) error {
 		f := s.report(region, id, "account %s is blocked in %s until its other findings are repaired: %s", id, region, block.Cause)
 		f.differs(rowdiff.Of("lockstep_blocked (row)", rowdiff.Present, rowdiff.Missing))
 		if f.Gid = cmp.Or(block.Gid, "adoption"); repaired {
-			f.Text = fmt.Sprintf("account %s is equal in all regions now, but still blocked in %s: %s", id, region, block.Cause)
+			f.Text = f.equalButBlocked(block.Cause)
 			f.proposes("complete the adoption and unblock the account", accountRepair{Do: "unblock", Account: id})
 		}
 	}
 	return nil
+}
+
+func (f *Finding) equalButBlocked(cause string) string {
+	return fmt.Sprintf("account %s is equal in all regions now, but still blocked in %s: %s", f.Account, f.Region, cause)
+}
+
+// CompletesAdoption reports whether the repair lifts an adoption's block from an account that is equal in all compared regions.
+// It frees no reserved money: a ledger's skipped holds are restored first, and those of a replicated account keep their own blocks.
+func (f *Finding) CompletesAdoption() bool {
+	var order accountRepair
+	return strings.HasPrefix(f.Text, f.equalButBlocked(history.AdoptionRefused)) && json.Unmarshal(f.Evidence, &order) == nil && order.Do == "unblock"
+}
+
+// repairRereads bounds awaitRepairs, whose pause doubles each time.
+const repairRereads = 3
+
+// awaitRepairs gives the coordinators time to unblock the accounts of a handover. It drops no finding: the next scan decides.
+func (s *stateScan) awaitRepairs(ctx context.Context, regions []string, pause time.Duration) error {
+	for _, region := range regions {
+		latest := s.audits[region]
+		for n := 0; n < repairRereads && s.expectsRepair(region, latest); n++ {
+			s.rep.waited += pause << n
+			if err := sleep(ctx, pause<<n); err != nil {
+				return err
+			}
+			latest = &audit{}
+			if _, err := s.ask(ctx, region, "", latest); err != nil {
+				return fmt.Errorf("read the blocks in %s again: %w", region, err)
+			}
+		}
+	}
+	return nil
+}
+
+// expectsRepair reports whether an audit has a block that the region's coordinators may be repairing.
+func (s *stateScan) expectsRepair(region string, a *audit) bool {
+	if a == nil || s.Owners == nil {
+		return false
+	}
+	for _, block := range a.Blocks {
+		if owner := s.Owners[slot.Of(block.Account)]; owner.Region == region && !owner.Forced() && strings.HasPrefix(block.Cause, history.AdoptionRefused) {
+			return len(s.Owners.Unrecovered()) == 0
+		}
+	}
+	return false
 }
 
 // restoreReleasedHolds gives a ledger the holds of the slot's last release again, because a refused adoption may have skipped some.

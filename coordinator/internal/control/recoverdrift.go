@@ -15,7 +15,7 @@ import (
 // compareRounds allows for a scan, its repairs, and rescans that close findings about records in flight.
 const compareRounds = 4
 
-// compare passes after a complete scan that leaves no finding. It repairs only the recovering region, and accepts nothing.
+// compare passes after a complete scan that leaves no finding. It repairs only the findings that repairable selects, and accepts nothing.
 func (r *RecoveryRun) compare(ctx context.Context) error {
 	req := DefaultScanRequest()
 	req.ExcludeParticipant, req.fitRetention = r.req.ExcludeParticipant, true
@@ -29,6 +29,9 @@ func (r *RecoveryRun) compare(ctx context.Context) error {
 			return err
 		}
 		unresolved = outside(r.s.leftOut, differences(unresolved))
+		if len(r.s.leftOut) > 0 { // The previous home may not have been compared, so the account stays blocked until the last recovery.
+			unresolved = slices.DeleteFunc(unresolved, func(f reconcile.Finding) bool { return f.Region != r.req.Region && f.CompletesAdoption() })
+		}
 		r.progress(describeComparison(scan, unresolved, r.req.Region))
 		verdict := scan.Verdict(unresolved)
 		if verdict == nil {
@@ -88,13 +91,14 @@ func (r *RecoveryRun) removeSuperseded(ctx context.Context, unresolved []reconci
 	return err
 }
 
-// repairable returns the findings that the recovery of a region repairs itself.
+// repairable returns the findings that the recovery of a region repairs itself. They include other regions' incomplete adoptions,
+// because the coordinators' repair of those waits for this recovery.
 func repairable(unresolved []reconcile.Finding, region string) (found []reconcile.Finding) {
 	for _, f := range unresolved {
 		if !notLost(f) {
 			return nil // See replayLost.
 		}
-		if f.Region == region && f.Status == reconcile.Open {
+		if (f.Region == region || f.CompletesAdoption()) && f.Status == reconcile.Open {
 			found = append(found, f)
 		}
 	}
@@ -120,6 +124,10 @@ func describeComparison(scan *Scan, unresolved []reconcile.Finding, region strin
 func describeRepairs(findings []reconcile.Finding, region string) (lines []string) {
 	counts := map[reconcile.Class]int{}
 	for _, f := range findings {
+		if f.CompletesAdoption() {
+			lines = append(lines, fmt.Sprintf("unblocking account %q in %s, which is now equal in all regions", f.Account, f.Region))
+			continue
+		}
 		counts[f.Class]++
 	}
 	for _, class := range slices.Sorted(maps.Keys(counts)) {

@@ -6,12 +6,17 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/region/history"
 	"github.com/lockstep-tx/lockstep/region/reconcile"
 )
 
 func TestARecoverySeparatesItsOwnRepairsFromOtherFindings(t *testing.T) {
 	topic := slices.Repeat([]reconcile.Finding{{Class: reconcile.Unpublished, Region: "east", Status: reconcile.Open}}, 512)
 	with := func(f reconcile.Finding) []reconcile.Finding { return append(slices.Clone(topic), f) }
+	blocked := func(cause, repair string) []reconcile.Finding {
+		return []reconcile.Finding{{Region: "west", Account: "ann", Status: reconcile.Open, Evidence: []byte(`{"do":"` + repair + `"}`),
+			Text: "account ann is equal in all regions now, but still blocked in west: " + cause}}
+	}
 	for name, c := range map[string]struct {
 		findings []reconcile.Finding
 		want     []string
@@ -21,6 +26,9 @@ func TestARecoverySeparatesItsOwnRepairsFromOtherFindings(t *testing.T) {
 		"another class":  {with(reconcile.Finding{Class: reconcile.EventMissing, Region: "east", Status: reconcile.Open}), []string{"automatic repair", "1 findings of class D16", "512 slots"}},
 		"quarantined":    {with(reconcile.Finding{Region: "east", Status: reconcile.Quarantined}), []string{": 1 findings remain", "512 slots"}},
 		"another region": {with(reconcile.Finding{Region: "west", Status: reconcile.Open}), []string{": 1 findings remain", "512 slots"}},
+		"adoption":       {blocked(history.AdoptionRefused, "unblock"), []string{"automatic repair", `"ann" in west`}},
+		"another block":  {blocked("restored", "unblock"), []string{": 1 findings remain"}},
+		"another repair": {blocked(history.AdoptionRefused, "import"), []string{": 1 findings remain"}},
 		"lost payment":   {with(reconcile.Finding{Class: reconcile.TxMissing, Participant: "wallet"}), []string{": 513 findings remain"}},
 	} {
 		got := append([]string{describeComparison(&Scan{Report: &reconcile.Report{}}, c.findings, "east")}, describeRepairs(repairable(c.findings, "east"), "east")...)

@@ -20,6 +20,8 @@ const (
 	preparationFactor = 5
 	// freshFor is the age up to which a catch-up is never repeated, however low the permitted lag.
 	freshFor = 5 * time.Second
+	// slowRepeats is how often a slow catch-up is repeated.
+	slowRepeats = 2
 )
 
 // prepareBatch runs while a batch's slots still serve. Its error aborts the move, so no timeout lets the batch drain.
@@ -113,12 +115,7 @@ func (op *Operation) checkLag(ctx context.Context, r *failover.Run) error {
 func (op *Operation) prepareReplicas(ctx context.Context, r *failover.Run, slots []int) error {
 	var firstFailure time.Time
 	for {
-		began := time.Now()
-		err := op.prepareOnce(ctx, r, slots)
-		// The replicas fall behind again during a long catch-up, and the one after the release would take as long.
-		if took := time.Since(began); err == nil && r.Plan.MaxLagMillis != 0 && took > max(freshFor, millis(r.Plan.MaxLagMillis)) {
-			err = fmt.Errorf("the replicas needed %v to catch up, and --max-lag is %v", took.Round(time.Millisecond), millis(r.Plan.MaxLagMillis))
-		}
+		err := op.repeatIfSlow(millis(r.Plan.MaxLagMillis), func() error { return op.prepareOnce(ctx, r, slots) })
 		if err == nil || errors.Is(err, history.ErrRefused) {
 			return err
 		}
@@ -132,6 +129,24 @@ func (op *Operation) prepareReplicas(ctx context.Context, r *failover.Run, slots
 		}
 		if time.Since(firstFailure).Milliseconds() > failover.AttemptsMax*r.Plan.DeadlineMillis || sleep(ctx, 250*time.Millisecond) != nil {
 			return err
+		}
+	}
+}
+
+// repeatIfSlow shortens the pause, because the replicas fall behind again during a long catch-up.
+// Slowness is no failure: the target compares them again after the release.
+func (op *Operation) repeatIfSlow(maxLag time.Duration, catchUp func() error) error {
+	for repeats := 0; ; repeats++ {
+		began := time.Now()
+		err := catchUp()
+		took := time.Since(began)
+		if err != nil || maxLag == 0 || took <= max(freshFor, maxLag) {
+			return err
+		}
+		// The caller's time limit is several minutes, and a repeat must not use it up.
+		if repeats == slowRepeats || took > time.Minute {
+			op.tell("the replicas needed %v to catch up; continuing, but the pause may be as long", took.Round(time.Millisecond))
+			return nil
 		}
 	}
 }

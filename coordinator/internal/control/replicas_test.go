@@ -54,3 +54,19 @@ func TestAWaitThatRunsOutPermitsNoBatch(t *testing.T) {
 		}
 	})
 }
+
+func TestASlowCatchUpIsRepeatedAndThenAccepted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for took, want := range map[time.Duration]int{time.Second: 1, 6 * time.Second: 3, 2 * time.Minute: 1} {
+			runs := 0
+			err := new(Service).Moves().operation(Actor{}, "move").repeatIfSlow(time.Second, func() error {
+				runs++
+				time.Sleep(took)
+				return nil
+			})
+			if err != nil || runs != want {
+				t.Errorf("a catch-up of %v ran %d times, want %d: %v", took, runs, want, err)
+			}
+		}
+	})
+}

@@ -244,6 +244,7 @@ func (c *Conductor) Drive(ctx context.Context, id string) (failover.Run, error) 
 	}
 	c.served = map[int]bool{}
 	c.poll = arbiter.OwnersPoll{}
+	since := time.Now().UnixMilli()
 	said, caughtUp := "", false
 	var r failover.Run
 	if c.begun != nil && c.begun.Plan.ID == id {
@@ -262,7 +263,9 @@ func (c *Conductor) Drive(ctx context.Context, id string) (failover.Run, error) 
 			}
 		}
 		id = r.Plan.ID
-		s := failover.Next(r, c.observe(ctx, r))
+		observed := c.observe(ctx, r)
+		observed.SinceMillis = since
+		s := failover.Next(r, observed)
 		if caughtUp = s.Act == failover.Drain && c.CatchUp != nil && !caughtUp; caughtUp {
 			if err := c.CatchUp(ctx, &r, s.Slots); ctx.Err() != nil {
 				return r, context.Cause(ctx)
