@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
+	"github.com/lockstep-tx/lockstep/coordinator/record"
+	"github.com/lockstep-tx/lockstep/region/eventlog"
 	"github.com/lockstep-tx/lockstep/region/journal"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
@@ -88,4 +90,28 @@ func TestSpreadJournalReplicatesTheSlotsOfItsWorkingDatabases(t *testing.T) {
 	east.append(sent...)
 	east.has(received)
 	west.has(sent)
+}
+
+func TestSpreadJournalsReturnedDatabaseAcknowledgesNoVoidEvent(t *testing.T) {
+	t.Parallel()
+	d := &deployment{t: t, brokers: embedded, suffix: "void", url: func(t testing.TB) string { return "sqlite:" + t.TempDir() + "/j" }}
+	east, west := d.region("east"), d.region("west")
+	setDown := east.spread(t)
+	const intact, cut = slot.Count - 2, slot.Count - 1
+	if _, err := east.journal.Cut(t.Context(), cut, slot.Seal{Epoch: slot.Epoch(100 + east.index), Forced: true}); err != nil {
+		t.Fatal(err)
+	}
+	setDown(true)
+	d.start()
+	service := east.service
+	east.stop() // The peer's answer thus comes before the publisher's next read of the cuts.
+	setDown(false)
+	heads := []eventlog.Head{{Slot: intact, Head: record.Head{Seq: 5}}, {Slot: cut, Head: record.Head{Seq: 5}}}
+	if err := service.acknowledged(t.Context(), west.index, heads); err != nil {
+		t.Fatal(err)
+	}
+	acks, err := east.journal.Acknowledged(t.Context(), east.index)
+	if got := acks[west.index]; err != nil || got[intact] != 5 || got[cut] != 0 {
+		t.Errorf("acknowledged %d intact and %d void events: %v", got[intact], got[cut], err)
+	}
 }

@@ -81,8 +81,26 @@ func (s *Service) bounds(ctx context.Context) ([]eventlog.Bound, error) {
 			s.cuts[n] = seal
 		}
 	}
+	for n := range s.hasReadCuts {
+		s.hasReadCuts[n] = s.hasReadCuts[n] || slot.ErrorFor(err, n) == nil
+	}
 	s.mu.Unlock()
 	return out, err
+}
+
+// withKnownCuts returns the heads of the slots whose cuts are known, and the error that concerns the others.
+// Without its cut, a void event would acknowledge the later event with its number, which the peer lacks.
+func (s *Service) withKnownCuts(ctx context.Context, heads []eventlog.Head) ([]eventlog.Head, error) {
+	isUnread := func(h eventlog.Head) bool {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		return !s.hasReadCuts[h.Slot]
+	}
+	if !slices.ContainsFunc(heads, isUnread) {
+		return heads, nil
+	}
+	_, err := s.bounds(ctx)
+	return slices.DeleteFunc(heads, isUnread), err
 }
 
 // ofOurs leaves out what a peer has of an own chain past a cut that is not what the journal has: it has not heard of the cut.

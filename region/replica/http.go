@@ -257,11 +257,12 @@ func (s *Service) acknowledged(ctx context.Context, peer int, heads []eventlog.H
 	s.mu.Lock()
 	heads = slices.DeleteFunc(slices.Clone(heads), func(h eventlog.Head) bool { return h.Head.Seq <= s.acks[peer][h.Slot] })
 	s.mu.Unlock()
+	heads, cutsErr := s.withKnownCuts(ctx, heads)
 	for _, h := range s.ofOurs(ctx, heads) { // It reads the journal for each slot that was ever failed over.
 		news[h.Slot] = h.Head.Seq
 	}
 	if len(news) == 0 {
-		return nil
+		return cutsErr
 	}
 	err := s.cfg.Journal.Acknowledge(ctx, s.cfg.Index, peer, news)
 	s.mu.Lock()
@@ -271,5 +272,5 @@ func (s *Service) acknowledged(ctx context.Context, peer int, heads []eventlog.H
 			s.acks[peer][n] = seq
 		}
 	}
-	return err
+	return errors.Join(cutsErr, err)
 }

@@ -118,6 +118,8 @@ type Service struct {
 	mu   sync.Mutex
 	acks map[int]map[int]uint64 // by peer and slot: what it has of our chains
 	cuts map[int]slot.Seal      // by slot: where our chains were cut last
+	// hasReadCuts has the slots whose cuts were read from the journal at least once.
+	hasReadCuts [slot.Count]bool
 
 	appended appended
 	gaps     gaps
