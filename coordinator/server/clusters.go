@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -45,14 +46,21 @@ func (s *Server) bindStores(ctx context.Context) error {
 	}
 	stores := identity.Stores{Config: s.cfg, Etcd: s.etcd}
 	if r := s.regions; r != nil {
+		stores.Deployment = r.identity.ID
+		var refusal error
+		if len(clusters) == 0 { // Only a mismatch needs the arbiter, whose failure here would end the process.
+			stores.Owns = func(int) bool { return true }
+			if refusal = stores.Bind(ctx, s.journal, s.log); refusal == nil {
+				return nil
+			}
+		}
 		owners, err := r.arbiter.Owners(ctx)
 		if err != nil {
-			return fmt.Errorf("read the slots' owners: %w", err)
+			return errors.Join(refusal, fmt.Errorf("read the slots' owners: %w", err))
 		}
-		stores.Deployment = r.identity.ID
 		stores.Owns = func(n int) bool { return owners[n].Region == s.cfg.Region || owners[n].To == s.cfg.Region }
 		if stores.WitnessedJournal, err = witness.JournalOf(ctx, r.arbiter, s.cfg.Region, len(clusters)); err != nil {
-			return err
+			return errors.Join(refusal, err)
 		}
 	}
 	if len(clusters) > 0 {
