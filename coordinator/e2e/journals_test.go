@@ -213,6 +213,10 @@ func TestARegionWithTwoOfEachStoreRejoins(t *testing.T) {
 			emptyDatabases(t, d.journals()[0])
 			east.args = append(east.args, rebindFlag(t, wantServeRefused(t, "journal database 0 is empty", east.args...)))
 		}},
+		{"no-etcd-and-half-a-journal", func() {
+			emptyDatabases(t, d.journals()[1])
+			emptyClusters(t, d.etcd...)
+		}},
 		{"no-data", func() {
 			emptyDatabases(t, append(d.journals(), d.databases...)...)
 			emptyClusters(t, d.etcd...)

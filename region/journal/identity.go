@@ -42,6 +42,8 @@ type Identity struct {
 	Paired bool
 	// Conflict says why several databases are not one journal, or is empty. With a conflict, ID is 0, and only PairIdentity helps.
 	Conflict string
+	// Remaining is the ID of the other databases if the only conflict is that some are empty. Otherwise it is 0.
+	Remaining int64
 }
 
 // Identity returns the database's identity. It fails if the database has another position.

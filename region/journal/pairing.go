@@ -57,22 +57,23 @@ func commonIdentity(found map[int]Identity) Identity {
 	}
 	common := found[positions[first]]
 	isAnyPaired := slices.ContainsFunc(positions, func(i int) bool { return found[i].Paired })
-	isComplete := true
+	var empty []int
 	for _, i := range positions {
 		switch id := found[i].ID; {
-		case id == 0 && isAnyPaired:
-			return Identity{Conflict: fmt.Sprintf("journal database %d is empty, and the others are in use", i)}
 		case id == 0:
-			isComplete = false
+			empty = append(empty, i)
 		case id != common.ID:
 			return Identity{Conflict: fmt.Sprintf("journal databases %d and %d belong to different journals", positions[first], i)}
 		}
 		common.Paired = common.Paired && found[i].Paired
 	}
-	if !isComplete {
-		return Identity{}
+	switch {
+	case len(empty) == 0:
+		return common
+	case isAnyPaired:
+		return Identity{Conflict: fmt.Sprintf("journal database %d is empty, and the others are in use", empty[0]), Remaining: common.ID}
 	}
-	return common
+	return Identity{}
 }
 
 // ReadIdentity returns the identity of the journal at url without creating or migrating it.

@@ -178,12 +178,20 @@ func (s Stores) compare(found state) (accepted string, err error) {
 	}
 	// The code names this mismatch, so a flag left in the configuration does not turn the check off.
 	code := fmt.Sprintf("%.4x", sha256.Sum256(fmt.Append(nil, mismatch, found.revision, cmp.Or(found.etcd.Journal, found.journal.ID))))
-	if private || c.RebindStores == code {
+	isLostWithEtcd := found.revision == 0 && found.etcd.Region == "" && hasOnlyLostDatabases(c, found.journal, s.WitnessedJournal)
+	if private || isLostWithEtcd || c.RebindStores == code {
 		return mismatch, nil
 	}
 	return "", fmt.Errorf("%s; no transaction was read or changed. Check --region, --regions-file, --journal-url and --etcd-endpoints. "+
 		"Deployments that share an etcd each need their own --etcd-prefix. If the change is intended, stop the region's other coordinators "+
 		"and start once with --rebind-stores=%s", mismatch, code)
+}
+
+// hasOnlyLostDatabases reports whether, under --survive region, some journal databases are empty and the others are the region's own.
+// Beside an empty etcd, that needs no consent: each slot then has an empty or an intact journal, and one database may be either.
+// Package witness admits that etcd only while the region owns none of its slots.
+func hasOnlyLostDatabases(c *config.Config, found journal.Identity, witnessed int64) bool {
+	return c.SurvivesRegion() && witnessed != 0 && found.Remaining == witnessed
 }
 
 // checkNewDatabases refuses to replace any of several journal databases while the region has slots. Receipts would not cover the

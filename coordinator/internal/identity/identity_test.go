@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/client/v3/namespace"
 	"golang.org/x/sync/errgroup"
 
@@ -109,4 +110,56 @@ func TestSpreadJournalsDatabaseIsReplacedOnlyWithConsentAndWithoutSlots(t *testi
 		t.Errorf("the replaced database: %v", err)
 	}
 	must(t, bind("/new", true, ""))
+}
+
+func TestSpreadJournalsEmptyDatabaseNeedsNoConsentBesideAnEmptyEtcd(t *testing.T) {
+	t.Parallel()
+	member, err := etcdstore.StartEmbedded(t.Context(), t.TempDir())
+	must(t, err)
+	t.Cleanup(func() { must(t, member.Close()) })
+	type start struct {
+		etcd, database, survive string
+		witnessed               int64
+		ownsSlots               bool
+	}
+	for _, clusters := range []int{1, 2} {
+		dir, log := "sqlite:"+t.TempDir(), slog.New(slog.DiscardHandler)
+		bind := func(s start) (int64, error) {
+			c := &config.Config{Region: "east", Survive: s.survive, JournalDatabases: []string{dir + "/first", dir + s.database}}
+			j, err := journal.OpenAll(t.Context(), c.JournalDatabases, nil)
+			must(t, err)
+			defer func() { must(t, j.Close()) }()
+			stores := Shards{Config: c, WitnessedJournal: s.witnessed, Owns: func(int) bool { return s.ownsSlots }}
+			for i := range clusters {
+				client := clientv3.NewCtxClient(t.Context())
+				client.KV = namespace.NewKV(member.Client(), fmt.Sprint(s.etcd, clusters, i))
+				stores.Clusters = append(stores.Clusters, client)
+			}
+			if clusters > 1 {
+				return stores.Bind(t.Context(), j, log)
+			}
+			refusal := Stores{Config: c, Etcd: stores.Clusters[0], WitnessedJournal: s.witnessed, Owns: stores.Owns}.Bind(t.Context(), j, log)
+			id, err := j.Identity(t.Context())
+			return id.ID, errors.Join(refusal, err)
+		}
+		id, err := bind(start{etcd: "/old", database: "/old"})
+		must(t, err)
+		for _, step := range []struct {
+			start
+			want string
+		}{
+			{start{"/old", "/new", "region", id, false}, "--rebind-stores="},
+			{start{"/new", "/new", "", id, false}, "--rebind-stores="},
+			{start{"/new", "/new", "region", id + 1, false}, "--rebind-stores="},
+			{start{"/new", "/new", "region", id, true}, "first fail the region over"},
+			{start{"/new", "/new", "region", id, false}, "<nil>"},
+			{start{"/old", "/old", "region", id, false}, "different journals"},
+			{start{"/third", "/old", "region", 0, false}, "different journals"},
+			{start{"/new", "/new", "region", id, true}, "<nil>"},
+		} {
+			if _, err := bind(step.start); !strings.Contains(fmt.Sprint(err), step.want) {
+				t.Errorf("%d clusters, %+v: %v", clusters, step, err)
+			}
+		}
+	}
 }

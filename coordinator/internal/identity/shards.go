@@ -104,7 +104,7 @@ func (s Shards) Bind(ctx context.Context, j *journal.Journal, log *slog.Logger) 
 		if accepted != "" {
 			log.Warn("rebinding the etcd clusters and the journal", "mismatch", accepted)
 		}
-		if err := s.pair(ctx, j, found, accepted != ""); err != nil && !errors.Is(err, errRace) {
+		if err := s.pair(ctx, j, found, id, accepted != ""); err != nil && !errors.Is(err, errRace) {
 			return 0, err
 		}
 	}
@@ -203,11 +203,17 @@ func (s Shards) compare(found []shardOwner, id journal.Identity) (accepted strin
 		return "", fmt.Errorf("%s; nothing was changed. Check --etcd-clusters and --journal-url. %w; see docs/scaling.md", mismatch, err)
 	}
 	code := fmt.Sprintf("%.4x", sha256.Sum256(fmt.Append(nil, mismatch, journalID, found)))
-	if s.Config.RebindStores == code {
+	if s.Config.RebindStores == code || s.isLostWithEtcd(found, id) {
 		return mismatch, nil
 	}
 	return "", fmt.Errorf("%s; no transaction was read or changed. Check --etcd-clusters, --region, --regions-file and --journal-url. "+
 		"If the change is intended, stop the region's other coordinators and start once with --rebind-stores=%s", mismatch, code)
+}
+
+// isLostWithEtcd reports whether hasOnlyLostDatabases holds, and no cluster has ever been paired.
+func (s Shards) isLostWithEtcd(found []shardOwner, id journal.Identity) bool {
+	isUsed := func(o shardOwner) bool { return o.revision != 0 && o.owner != s.owner(0) }
+	return hasOnlyLostDatabases(s.Config, id, s.WitnessedJournal) && !slices.ContainsFunc(found, isUsed)
 }
 
 func (s Shards) mismatch(found []shardOwner, journalID int64) string {
@@ -262,9 +268,10 @@ func idOf(found []shardOwner) int64 {
 var errRace = errors.New("another coordinator is pairing the stores")
 
 // pair runs the three steps. A rebind renews the nonces, so that the replaced stores no longer match the journal's ID.
-func (s Shards) pair(ctx context.Context, j *journal.Journal, found []shardOwner, rebind bool) error {
+func (s Shards) pair(ctx context.Context, j *journal.Journal, found []shardOwner, old journal.Identity, rebind bool) error {
+	hasNewNonces := s.isLostWithEtcd(found, old) // Coordinators that start together must derive the same ID.
 	for i, o := range found {
-		if o.revision == 0 || rebind {
+		if o.revision == 0 || rebind && !hasNewNonces {
 			found[i] = shardOwner{s.owner(o.Journal), i, len(found), rand.Text(), o.revision}
 			if err := s.put(ctx, &found[i]); err != nil {
 				return err
