@@ -1,0 +1,13 @@
+package clock
+
+// setTimerSlack is nil except on Linux.
+var setTimerSlack func() error
+
+// RelaxTimers lets Linux fire this process's timers up to a millisecond late. Go's runtime otherwise wakes a thread every
+// 20 microseconds during each burst of work. It is for a program's main function, and does nothing in a program with cgo.
+func RelaxTimers() error {
+	if setTimerSlack == nil {
+		return nil
+	}
+	return setTimerSlack()
+}
