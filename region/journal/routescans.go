@@ -60,6 +60,9 @@ func (j *Journal) TrimmedBefore(ctx context.Context) (int64, error) {
 
 // Since reads the additions to the chains of origin own after heads. Without heads, it returns the published positions.
 func (j *Journal) Since(ctx context.Context, own int, heads *Heads, before int64) (*Since, error) {
+	if heads != nil { // The read of a database that is down can outlast this call.
+		heads = &Heads{Seqs: heads.Seqs, Cuts: maps.Clone(heads.Cuts)}
+	}
 	found, err := gather(ctx, j, func(ctx context.Context, db *database) (*Since, error) { return db.Since(ctx, own, heads, before) })
 	if err != nil {
 		return nil, err

@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"time"
+
+	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
 // This file moves a journal to more databases. At no time can two journals with its ID be used:
@@ -39,7 +41,7 @@ func Split(ctx context.Context, from, to []string, report func(string)) (err err
 	}
 	defer func() { err = errors.Join(err, sources.Close(), targets.Close()) }()
 	s := &split{sources: sources.all, targets: targets.all, report: report}
-	for _, step := range []func(context.Context) error{s.readSources, s.claimTargets} {
+	for _, step := range []func(context.Context) error{s.readSources, s.checkSlots, s.claimTargets} {
 		if err := step(ctx); err != nil {
 			return fmt.Errorf("%w; the old journal was not changed", err)
 		}
@@ -120,6 +122,25 @@ func (s *split) readSources(ctx context.Context) error {
 		return errors.New("a coordinator is using the journal; stop the region's coordinators first")
 	}
 	return err
+}
+
+// checkSlots refuses a row whose slot is damaged. Its copy would not be found by its gid, which could then be decided again.
+func (s *split) checkSlots(ctx context.Context) error {
+	for _, db := range s.sources {
+		err := db.eachRow(ctx, "SELECT gid, slot FROM lockstep_journal", nil, func(rows *sql.Rows) error {
+			var gid string
+			var stored int
+			err := rows.Scan(&gid, &stored)
+			if want := slot.Of(gid); err == nil && stored != want {
+				return fmt.Errorf("transaction %q has the slot %d instead of %d; repair it first", gid, stored, want)
+			}
+			return err
+		})
+		if err != nil && !db.d.noTable(err) { // An earlier run has checked and retired a missing table.
+			return fmt.Errorf("check the rows of %s: %w", db.where, err)
+		}
+	}
+	return nil
 }
 
 func (s *split) claimTargets(ctx context.Context) error {

@@ -93,3 +93,13 @@ func TestSplitKnowsEveryColumn(t *testing.T) {
 		t.Errorf("a split copies %v of %v", known, stored)
 	}
 }
+
+func TestSplitRefusesARowInTheWrongSlot(t *testing.T) {
+	file := databases["sqlite"]
+	from := file(t)
+	j := openAll(t, from)
+	mustAppend(t, j, payments("moved", 1)...)
+	_, err := j.all[0].write.ExecContext(t.Context(), "UPDATE lockstep_journal SET slot = (slot + 512) % 1024")
+	succeed(t, err)
+	wantFailure(t, splitUntil(t, -1, []string{from}, []string{file(t), file(t)}), "repair it first; the old journal was not changed")
+}
