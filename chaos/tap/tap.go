@@ -20,8 +20,6 @@ import (
 	"strings"
 	"sync"
 	"time"
-
-	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
 // Kind says how a call came to the participant.
@@ -228,7 +226,7 @@ func (t *Tap) serve(w http.ResponseWriter, r *http.Request, participant, to stri
 
 // routeOf returns a request's path without the prefix that selects one of a participant's databases.
 func routeOf(r *http.Request) string {
-	rest, isSelected := strings.CutPrefix(r.URL.Path, slot.DatabasesPath)
+	rest, isSelected := strings.CutPrefix(r.URL.Path, "/lockstep/databases/")
 	if !isSelected {
 		return r.URL.Path
 	}

@@ -13,7 +13,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/region/arbiter"
 	"github.com/lockstep-tx/lockstep/region/arbiter/arbitertest"
 	"github.com/lockstep-tx/lockstep/region/history"
@@ -142,7 +141,7 @@ func TestACoordinatorRepairsWhatItsAdoptionHasBlocked(t *testing.T) {
 		t.Cleanup(running.Wait)
 		awaitCondition(t, "the participants", func() bool { return p.Registry().Table() != nil })
 
-		must(t, p.Adopt(ctx, []engine.Move{{Slot: annSlot, Owner: moved}}))
+		must(t, p.Adopt(ctx, []place.Move{{Slot: annSlot, Owner: moved}}))
 		awaitCondition(t, "the repair", func() bool { return !strings.Contains(west.ok("GET", "/lockstep/blocks", ""), ann) })
 		west.want(850, 0, 150)
 	})

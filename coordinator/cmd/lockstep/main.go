@@ -16,10 +16,10 @@ import (
 
 	"github.com/alecthomas/kong"
 
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/config"
 	"github.com/lockstep-tx/lockstep/region/format"
 	"github.com/lockstep-tx/lockstep/region/sqlconn"
+	"github.com/lockstep-tx/lockstep/region/timerslack"
 )
 
 // version is set by the build.
@@ -30,7 +30,7 @@ func main() {
 	defer stop()
 	limitReconMemory(os.Args[1:])
 	sqlconn.EnablePipelining()
-	if err := clock.RelaxTimers(); err != nil {
+	if err := timerslack.Relax(); err != nil {
 		slog.Debug("the process will use more CPU time", "err", err)
 	}
 	os.Exit(run(ctx, os.Args[1:], os.Stdout, os.Stderr, os.Getenv))

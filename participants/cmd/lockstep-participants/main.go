@@ -23,12 +23,12 @@ import (
 
 	"github.com/alecthomas/kong"
 
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/participants/payer"
+	"github.com/lockstep-tx/lockstep/region/timerslack"
 )
 
 func main() {
-	if err := clock.RelaxTimers(); err != nil {
+	if err := timerslack.Relax(); err != nil {
 		slog.Debug("the process will use more CPU time", "err", err)
 	}
 	os.Exit(run(context.Background(), os.Args[1:], os.Stdout, os.Stderr))
