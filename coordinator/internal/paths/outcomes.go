@@ -17,6 +17,20 @@ import (
 // stallAfter is how long a request must have waited in vain to count as stalled.
 const stallAfter = time.Second
 
+// laterStepStallsAfter replaces stallAfter once a transaction has begun. Its client often has one deadline for all steps,
+// so the step in which that ends may have waited only briefly.
+const laterStepStallsAfter = 50 * time.Millisecond
+
+func stallLimit(event txn.Event) time.Duration {
+	switch event.(type) {
+	case txn.Register, txn.RegisterStep, txn.Submit, txn.Abort, txn.EndWorkflow:
+		if !engine.Begins(event) {
+			return laterStepStallsAfter
+		}
+	}
+	return stallAfter
+}
+
 // Request counts a client's request, and reports whether it has failed or must wait. Reads that succeed are left out, so that polling hides nothing.
 func (t *Tracker) Request(key Key, req engine.Request, took time.Duration, err error) (noOutcome bool) {
 	refusal, refused := errors.AsType[*txn.Error](err)
@@ -32,7 +46,7 @@ func (t *Tracker) Request(key Key, req engine.Request, took time.Duration, err e
 			t.Succeeded(key)
 		}
 		return false
-	case errors.Is(err, engine.ErrStopping), gaveUp && (mayWaitLong || took < stallAfter):
+	case errors.Is(err, engine.ErrStopping), gaveUp && (mayWaitLong || took < stallLimit(req.Event)):
 		return false
 	case gaveUp:
 		err = fmt.Errorf("transaction %s had no result after %v", req.Gid, took.Round(100*time.Millisecond))
