@@ -211,11 +211,14 @@ func open(address string) (*sql.DB, string, error) {
 
 // reading runs f in one read transaction, so that all that f reads is of one moment.
 func reading(ctx context.Context, address string, f func(tx *sql.Tx, kind string) error) error {
-	db, kind, err := open(address)
+	pool, isKept, err := connect(ctx, address)
 	if err != nil {
 		return err
 	}
-	defer db.Close()
+	db, kind := pool.db, pool.kind
+	if !isKept {
+		defer db.Close()
+	}
 	o := &sql.TxOptions{ReadOnly: true}
 	if kind != "sqlite" {
 		o.Isolation = sql.LevelRepeatableRead

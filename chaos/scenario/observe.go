@@ -58,6 +58,7 @@ func (r *running) snapshots(ctx context.Context) (stop func()) {
 	if r.o.System != nil {
 		return r.otherSnapshots(ctx)
 	}
+	ctx, closeConnections := check.KeepConnections(ctx)
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
 	for _, region := range r.d.Regions {
@@ -103,5 +104,11 @@ func (r *running) snapshots(ctx context.Context) (stop func()) {
 			}
 		})
 	}
-	return func() { cancel(); wg.Wait() }
+	return func() {
+		cancel()
+		wg.Wait()
+		if err := closeConnections(); err != nil {
+			r.o.Say("%s: close the observers' connections: %v", r.s.ID, err)
+		}
+	}
 }
