@@ -45,8 +45,8 @@ type batch struct {
 	// incomplete marks the accounts that Table.RequireComplete forbids using.
 	incomplete map[string]bool
 	values     values
-	// used is the result of haveEntries for all accounts, or nil if that was not read.
-	used map[string]bool
+	// probablyNew has the accounts for which haveEntries was announced.
+	probablyNew []string
 	// deferWrites lets a later statement report a failed write. A call that isAlone gets that error itself, and so learns of a locked row.
 	deferWrites, isAlone bool
 	// compactedUntil is a time before which every compacted transaction began, unless its account is closed; see loadCompaction.
@@ -275,11 +275,9 @@ func (b *batch) loadFrom(ctx context.Context, ids []string, records map[string]s
 
 // checkNew fails the accounts that have no record but were used before. They must not start over.
 func (b *batch) checkNew(ctx context.Context, ids []string) error {
-	used, err := b.used, error(nil)
-	if used == nil {
-		if used, err = b.store.haveEntries(ctx, b.tx, ids); err != nil {
-			return err
-		}
+	used, err := b.store.haveEntries(ctx, b.tx, announcedOr(b.probablyNew, ids))
+	if err != nil {
+		return err
 	}
 	var failed []string
 	for _, id := range ids {

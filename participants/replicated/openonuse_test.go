@@ -36,6 +36,8 @@ func TestOpenOnUseNeverStartsAnAccountOver(t *testing.T) {
 
 		west.do("first", 100, "apply")
 		west.want(-100, 0, 100)
+		_, _, err = accounts.Read(t.Context(), ann) // Read-ahead now expects the record.
+		must(t, err)
 		for _, table := range []string{"lockstep_account", "credits"} {
 			west.exec("DELETE FROM " + table)
 			wantError(t, west.call("second", 1, "apply"), 500, "altered outside")

@@ -90,12 +90,10 @@ func (s *store) readAll(ctx context.Context, ids []string) (_ map[string]Reading
 	for i, id := range ids {
 		slots[i] = barrier.SlotOf(id)
 	}
+	probablyNew := s.probablyNew(ids)
 	ctx, err = s.readAhead(ctx, func(ctx context.Context) error {
-		err := errors.Join(checkStore(ctx, tx), errorOf(s.barrier.AreHome(ctx, tx, slots)), errorOf(s.readRecords(ctx, tx, ids, "")))
-		if s.readsAllUsed(ids) {
-			err = errors.Join(err, errorOf(s.haveEntries(ctx, tx, ids)))
-		}
-		return err
+		return errors.Join(checkStore(ctx, tx), errorOf(s.barrier.AreHome(ctx, tx, slots)), errorOf(s.readRecords(ctx, tx, ids, "")),
+			errorOf(s.haveEntries(ctx, tx, probablyNew)))
 	})
 	if err != nil {
 		return nil, err
@@ -127,10 +125,7 @@ func (s *store) readAll(ctx context.Context, ids []string) (_ map[string]Reading
 			unopened = append(unopened, id)
 		}
 	}
-	if len(unopened) > 0 && s.readsAllUsed(ids) {
-		unopened = ids
-	}
-	used, err := s.haveEntries(ctx, tx, unopened)
+	used, err := s.haveEntries(ctx, tx, announcedOr(probablyNew, unopened))
 	if err != nil {
 		return nil, err
 	}

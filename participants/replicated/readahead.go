@@ -5,7 +5,9 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"hash/maphash"
 	"slices"
+	"sync/atomic"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/region/sqlconn"
@@ -24,9 +26,43 @@ func (s *store) readAhead(ctx context.Context, announce func(context.Context) er
 	return sqlconn.ReadAhead(ctx, announce)
 }
 
-// readsAllUsed reports whether haveEntries is read for all of some accounts, before it is known which are new.
-func (s *store) readsAllUsed(ids []string) bool {
-	return s.initial != "" && s.records.PostgreSQL && len(ids) <= fewAccounts
+// seenRecords remembers some of the accounts that had a record. It only guides read-ahead, so it may be wrong either way.
+type seenRecords [1 << 14]atomic.Uint32
+
+var seenSeed = maphash.MakeSeed()
+
+func (r *seenRecords) cellOf(id string) (cell *atomic.Uint32, mark uint32) {
+	hash := maphash.String(seenSeed, id)
+	return &r[hash%uint64(len(r))], uint32(hash >> 32)
+}
+
+func (r *seenRecords) add(id string) {
+	cell, mark := r.cellOf(id)
+	cell.Store(mark)
+}
+
+func (r *seenRecords) has(id string) bool {
+	cell, mark := r.cellOf(id)
+	return cell.Load() == mark
+}
+
+// probablyNew returns the accounts for which haveEntries is read before it is known which are new.
+func (s *store) probablyNew(ids []string) []string {
+	if s.initial == "" || !s.records.PostgreSQL {
+		return nil
+	}
+	if unseen := slices.DeleteFunc(slices.Clone(ids), s.seen.has); len(unseen) <= fewAccounts {
+		return unseen
+	}
+	return nil
+}
+
+// announcedOr returns announced if that covers needed, so that the query finds its result waiting.
+func announcedOr(announced, needed []string) []string {
+	if len(needed) == 0 || slices.ContainsFunc(needed, func(id string) bool { return !slices.Contains(announced, id) }) {
+		return needed
+	}
+	return announced
 }
 
 func errorOf[T any](_ T, err error) error { return err }
@@ -34,22 +70,18 @@ func errorOf[T any](_ T, err error) error { return err }
 // loadForCalls locks and reads what some calls need. firstCalls are the branches that probably have no entry yet.
 func (b *batch) loadForCalls(ctx context.Context, ids []string, keys, firstCalls []barrier.BranchKey) error {
 	s, tx := b.store, b.tx
-	readsUsed := len(firstCalls) > 0 && s.readsAllUsed(ids)
+	if len(firstCalls) > 0 {
+		b.probablyNew = s.probablyNew(ids)
+	}
 	ctx, err := s.readAhead(ctx, func(ctx context.Context) error {
-		err := errors.Join(errorOf(s.lockRecords(ctx, tx, ids)), s.table.announceRead(ctx, tx, ids),
-			s.readEntries(ctx, tx, keys, func(entry) {}), errorOf(s.outcomesOf(ctx, tx, firstCalls)))
-		if readsUsed {
-			err = errors.Join(err, errorOf(s.haveEntries(ctx, tx, ids)))
-		}
-		return err
+		return errors.Join(errorOf(s.lockRecords(ctx, tx, ids)), s.table.announceRead(ctx, tx, ids),
+			s.readEntries(ctx, tx, keys, func(entry) {}), errorOf(s.outcomesOf(ctx, tx, firstCalls)),
+			errorOf(s.haveEntries(ctx, tx, b.probablyNew)))
 	})
 	if err != nil {
 		return err
 	}
 	records, err := s.lockRecords(ctx, tx, ids)
-	if err == nil && readsUsed {
-		b.used, err = s.haveEntries(ctx, tx, ids)
-	}
 	if err != nil {
 		return err
 	}

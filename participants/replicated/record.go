@@ -71,6 +71,7 @@ func (s *store) readRecords(ctx context.Context, tx *sql.Tx, ids []string, lock 
 	err := bulk.Select(ctx, tx, s.records, query, []any{s.name}, ids, func(rows *sql.Rows) error {
 		id, stored, err := s.scanRecord(rows)
 		found[id] = stored
+		s.seen.add(id)
 		return err
 	})
 	if err != nil {

@@ -60,6 +60,7 @@ type store struct {
 	locked              lockedAccounts
 	sets                *postingCache
 	recent              recentCache
+	seen                seenRecords
 	smallSets           smallSets
 	counts              groupCounts
 	limits              readLimits
