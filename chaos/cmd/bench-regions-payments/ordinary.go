@@ -112,7 +112,7 @@ func (b *benchmark) atFixedRate(ctx context.Context, s *shop, f func(*bench.Load
 
 func (b *benchmark) costOfWindow(ctx context.Context, s *shop, load *bench.Load) (cost, error) {
 	return b.measureCost(ctx, s, func() (bench.Window, error) {
-		return load.During(func() error { return bench.Sleep(ctx, b.Duration) })
+		return load.During(func() error { return bench.Sleep(ctx, b.steadyWindow()) })
 	})
 }
 
@@ -131,7 +131,7 @@ func (b *benchmark) peakCost(ctx context.Context, s *shop) (cost, error) {
 	if _, err := workload.Run(ctx, b.Clients, b.LeadIn); err != nil {
 		return cost{}, fmt.Errorf("lead-in: %w", err)
 	}
-	return b.measureCost(ctx, s, func() (bench.Window, error) { return workload.Run(ctx, b.Clients, b.Duration) })
+	return b.measureCost(ctx, s, func() (bench.Window, error) { return workload.Run(ctx, b.Clients, b.steadyWindow()) })
 }
 
 func (b *benchmark) ordinary(ctx context.Context) error {
@@ -156,3 +156,7 @@ func (b *benchmark) peakAgainstPrevious(ctx context.Context) error {
 	}
 	return err
 }
+
+// steadyWindow is a minute by default, which is one cycle of PostgreSQL's autovacuum. In a part of that cycle,
+// the growth depends on whether a vacuum has just freed space.
+func (b *benchmark) steadyWindow() time.Duration { return 2 * b.Duration }

@@ -15,7 +15,7 @@ import (
 type benchmark struct {
 	*common  `kong:"-"`
 	Only     []string      `help:"Phases to run: ${enum}." enum:"${phases}" default:"${phases}"`
-	Duration time.Duration `help:"Length of each measurement." default:"30s"`
+	Duration time.Duration `help:"Length of each measurement. The ordinary, peak and journals phases measure twice as long." default:"30s"`
 	WarmUp   time.Duration `help:"Load before the first measurement on a deployment, and rest before the idle measurement." default:"5s"`
 	LeadIn   time.Duration `help:"Replaces --warm-up in the ordinary, peak and journals phases. The checks of a payment follow a minute after it." default:"70s"`
 	Clients  int           `help:"Concurrent clients, over both regions." default:"128"`
