@@ -77,6 +77,9 @@ type Applier struct {
 	total             atomic.Uint64
 	waiting           atomic.Int64
 	traffic           batching.Traffic
+	owners            recentOwners
+	// behind counts the chains in busy.
+	behind atomic.Int64
 
 	failures sync.Map // [2]int -> []Failure
 
@@ -260,11 +263,18 @@ func (a *Applier) Run(ctx context.Context) {
 	noter.Go(func() { a.notes(ctx, chains) })
 	defer noter.Wait()
 	defer func() { wg.Wait(); close(chains) }()
+	seen, hasListed := map[[2]int]bool{}, false
 	for ctx.Err() == nil {
 		idle := a.cfg.Owners() != nil && a.cfg.Table() != nil
 		if idle {
+			a.owners.observe(a.cfg.Owners())
+			due := map[[2]int]uint64{}
 			a.cfg.Ends(func(origin, n int, seq uint64) {
 				at := [2]int{origin, n}
+				if !seen[at] && (hasListed || seq <= a.have(at)) { // It had no backlog when this process started.
+					a.noteDrained(&work{at: at, read: a.have(at)})
+				}
+				seen[at] = true
 				if seq <= a.have(at) || a.isUnread(n) {
 					return
 				}
@@ -278,11 +288,17 @@ func (a *Applier) Run(ctx context.Context) {
 				if _, busy := a.busy.LoadOrStore(at, true); busy {
 					return
 				}
-				wg.Go(func() {
-					defer a.busy.Delete(at)
-					a.chain(ctx, at, seq)
-				})
+				due[at] = seq
 			})
+			hasListed = true
+			a.behind.Add(int64(len(due)))
+			for at, end := range due {
+				wg.Go(func() {
+					defer a.behind.Add(-1)
+					defer a.busy.Delete(at)
+					a.chain(ctx, at, end)
+				})
+			}
 		}
 		checked := time.Now()
 		if idle {
@@ -400,6 +416,10 @@ type work struct {
 	cuts   int // of the chain when it began
 	// inherited is the last event that another process, or earlier work, may have sent.
 	inherited uint64
+	// parked has the other failing events, in the order of their next attempts.
+	parked []parkedEvent
+	// hasMore means that the last round was limited by its share, so the next need not wait.
+	hasMore bool
 }
 
 // chain applies one chain until it has caught up. Effects that are refused wait for others: a debit for the credit that
@@ -418,8 +438,7 @@ func (a *Applier) chain(ctx context.Context, at [2]int, end uint64) {
 	}
 	defer a.setStuck(at, "")
 	defer a.failures.Delete(at)
-	for tries := 0; ctx.Err() == nil; tries++ {
-		before := w.read
+	for tries, counted := 0, w.read; ctx.Err() == nil; {
 		progress, err := a.round(ctx, w)
 		if err != nil {
 			if ctx.Err() == nil {
@@ -428,27 +447,36 @@ func (a *Applier) chain(ctx context.Context, at [2]int, end uint64) {
 			}
 			return
 		}
+		if progress {
+			tries = 0
+			a.setStuck(at, "")
+		}
+		if len(w.window) == 0 && (len(w.parked) > 0 || w.hasMore && w.read < end) {
+			a.failures.Delete(at)
+			continue
+		}
 		if len(w.window) == 0 {
 			a.told.drop(at, w.read)
 			a.noteDrained(w)
 			return
 		}
-		if a.have(at) >= w.window[0].seq { // A seed or another process has applied what this one waits for.
+		if a.have(at) > w.applied() { // A seed or another process has applied what this one waits for.
 			return
 		}
 		a.noteFailures(w)
-		if progress {
-			tries = 0
-			a.setStuck(at, "")
+		if w.hasMore && w.read-counted < windowEvents { // Short rounds without a pause count as one try.
+			continue
 		}
+		counted = w.read
 		if tries == stuckAfter {
 			a.complain(w)
 		}
-		if w.read-before >= windowEvents {
+		tries++
+		if w.hasMore {
 			continue // A failing effect must not slow down the backlog behind it.
 		}
 		a.waiting.Add(1)
-		a.rest(ctx, min(time.Duration(1+tries)*50*time.Millisecond, backOffMax))
+		a.rest(ctx, min(time.Duration(tries)*50*time.Millisecond, backOffMax))
 		a.waiting.Add(-1)
 	}
 }
@@ -479,7 +507,7 @@ func (a *Applier) complain(w *work) {
 		}
 		a.setStuck(w.at, fmt.Sprintf("the effect of %s, branch %s, %s", e.tx.State.Gid, b.ID, where))
 		a.cfg.Log.Warn("could not apply an effect to a replica; retrying", "gid", e.tx.State.Gid, "branch", b.ID, "url", b.Confirm,
-			"registered", e.call != nil, "origin", w.at[0], "slot", w.at[1], "events behind it", len(w.window)-1)
+			"registered", e.call != nil, "origin", w.at[0], "slot", w.at[1], "events behind it", len(w.window)+len(w.parked)-1)
 		return
 	}
 }
@@ -494,11 +522,17 @@ func (a *Applier) round(ctx context.Context, w *work) (progress bool, err error)
 	}
 	release := sync.OnceFunc(func() { <-a.room })
 	defer release()
-	if len(w.window) < windowMax {
-		events, err := a.next(ctx, w.at, w.read)
+	before, limits := w.applied(), shareAmong(int(a.behind.Load()))
+	if err := a.unpark(ctx, w, limits); err != nil {
+		return false, err
+	}
+	w.hasMore = false
+	if len(w.window)+len(w.parked) < limits.waiting {
+		events, err := a.next(ctx, w.at, w.read, limits.read)
 		if err != nil {
 			return false, err
 		}
+		w.hasMore = len(events) == limits.read
 		for i := range events {
 			p, err := a.effectsOf(ctx, w.at, &events[i], a.told.takeFresh(w.at, events[i].seq) && events[i].seq > w.inherited)
 			if err != nil {
@@ -514,15 +548,15 @@ func (a *Applier) round(ctx context.Context, w *work) (progress bool, err error)
 		release()
 	}
 	a.call(ctx, w)
-	progress = len(w.window) > 0 && w.window[0].done()
 	// Only failing events stay, so that one account cannot fill the window with other accounts' events.
 	w.window = slices.DeleteFunc(w.window, (*pending).done)
-	applied := w.read
-	if len(w.window) > 0 {
-		applied = w.window[0].seq - 1
-	}
+	w.park(limits.loaded)
+	applied := w.applied()
+	progress = applied > before
 	if progress && !a.noteOf(w, applied) {
 		w.window = nil // the chain begins again where it was cut
+		w.parked = nil
+		w.hasMore = false
 	}
 	return progress, nil
 }

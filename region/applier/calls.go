@@ -50,9 +50,7 @@ func (a *Applier) post(e *effect, n int, region string, goal posting.Goal) (owed
 	r.Goal = goal
 	purpose := posting.Resend
 	if e.isNew && e.tries <= 1 {
-		if owners := a.cfg.Owners(); owners != nil && owners[r.AccountSlot].Region != a.cfg.Self { // A home has had the confirm.
-			purpose = posting.DeliveryOf(s, owners[n])
-		}
+		purpose = a.owners.firstPurpose(a.cfg.Owners(), a.cfg.Self, &r)
 	}
 	calls := posting.Decide(r, posting.Evidence{}, purpose).Calls
 	if len(calls) == 0 { // Only its client can run it.

@@ -12,7 +12,7 @@ import (
 // Bounds of what waits in memory. What finds no room is read from the journal.
 const (
 	toldEvents  = 20_000
-	toldBytes   = 64 << 20
+	toldBytes   = 32 << 20
 	freshEvents = 1 << 20
 )
 
@@ -110,11 +110,11 @@ func (t *told) add(e *record.Event) {
 }
 
 // after takes the events that follow a number without a gap; none when they are to be read.
-func (t *told) after(at [2]int, seq uint64) (out []toldEvent) {
+func (t *told) after(at [2]int, seq uint64, limit int) (out []toldEvent) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	chain := t.chains[at]
-	for {
+	for len(out) < limit {
 		e, ok := chain[seq+1]
 		if !ok {
 			break
@@ -158,11 +158,15 @@ func (t *told) forget(at [2]int, seq uint64) {
 }
 
 // next gives the events that follow a number without a gap, as they were told, or else from the journal.
-func (a *Applier) next(ctx context.Context, at [2]int, after uint64) ([]toldEvent, error) {
-	if list := a.told.after(at, after); len(list) > 0 {
+func (a *Applier) next(ctx context.Context, at [2]int, after uint64, limit int) ([]toldEvent, error) {
+	if list := a.told.after(at, after, limit); len(list) > 0 {
 		return list, nil
 	}
-	events, err := a.cfg.Journal.EventsAfter(ctx, at[0], at[1], after, windowEvents)
+	return a.fromJournal(ctx, at, after, limit)
+}
+
+func (a *Applier) fromJournal(ctx context.Context, at [2]int, after uint64, limit int) ([]toldEvent, error) {
+	events, err := a.cfg.Journal.EventsAfter(ctx, at[0], at[1], after, limit)
 	list := make([]toldEvent, len(events))
 	for i, e := range events {
 		list[i] = toldEvent{seq: e.Head.Seq, gid: e.Gid, finish: e.Kind == record.KindFinish}
