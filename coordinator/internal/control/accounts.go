@@ -74,9 +74,13 @@ func (s Accounts) accountChecks(ctx context.Context, r *Region, regions []Region
 	if err := s.checkAccounts(ctx, r.Region, owners, slots, verifyAccountsWait, allAccounts); err != nil {
 		checks[0].OK, checks[0].Text = false, err.Error()
 	}
-	if problems := IncompleteIn(r.Region, regions...); len(problems) > 0 {
+	passed, err := s.passed(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if problems := slices.DeleteFunc(IncompleteIn(r.Region, regions...), passed.hasAccount); len(problems) > 0 {
 		checks = append(checks, Check{Name: "replicas in " + r.Region, List: true, Text: "incomplete accounts: " + AccountList(problems)})
-	} else if r.Status.ApplyStuck != "" {
+	} else if passed.stall(r.Status) != "" {
 		checks = append(checks, Check{Name: "replicas in " + r.Region, Text: r.Status.ApplyStuck})
 	}
 	if err := s.checkEndpoints(ctx, r.Region); err != nil && len(slots) > 0 {
@@ -119,6 +123,9 @@ func (s Accounts) checkAccounts(ctx context.Context, region string, owners *slot
 	}
 	for {
 		problems, err := s.listAccounts(ctx, region, protocol.Unusable+"?"+query.Encode()+"&only="+strings.Join(only, ","), max(s.Timeout, accountScanTimeout, wait))
+		if s.passesBlocked {
+			problems = slices.DeleteFunc(problems, isAdoptionBlock)
+		}
 		if problems = inSlots(problems, slots); len(problems) == 0 {
 			return errors.Join(unadopted, err)
 		}

@@ -25,6 +25,8 @@ type deployment struct {
 	Regions *adminclient.Client
 	Timeout time.Duration
 	leftOut []string
+
+	passesBlocked bool
 }
 
 func (s deployment) within(ctx context.Context) (context.Context, context.CancelFunc) {

@@ -33,8 +33,18 @@ func (r *RecoveryRun) compare(ctx context.Context) error {
 			unresolved = slices.DeleteFunc(unresolved, func(f reconcile.Finding) bool { return f.Region != r.req.Region && f.CompletesAdoption() })
 		}
 		r.progress(describeComparison(scan, unresolved, r.req.Region))
+		passed, err := r.s.accounts.passed(ctx)
+		if err != nil {
+			return err
+		}
+		if round == compareRounds || len(repairable(unresolved, r.req.Region)) == 0 { // A repair is better than a block.
+			unresolved = slices.DeleteFunc(unresolved, passed.covers)
+		}
 		verdict := scan.Verdict(unresolved)
 		if verdict == nil {
+			if len(passed) > 0 {
+				r.progress("accounts that stay blocked until they are repaired: " + AccountList(passed))
+			}
 			for _, note := range scan.Partial {
 				r.progress("not fully compared: " + note)
 			}

@@ -307,7 +307,18 @@ func (r *RecoveryRun) failBack(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	passed, err := r.s.accounts.passed(ctx)
+	if err != nil {
+		return err
+	}
+	var leftBehind error
 	for _, from := range slices.Sorted(maps.Keys(away)) {
+		if blocked := inSlots(slices.Clone(passed), away[from]); len(blocked) > 0 { // Their batch would abort the whole move.
+			leftBehind = fail(Incomplete, Action{Kind: PlanRepairs}, "some slots stay in %s until their blocked accounts are repaired: %s", from, AccountList(blocked))
+		}
+		if away[from] = slices.DeleteFunc(away[from], passed.hasSlot); len(away[from]) == 0 {
+			continue
+		}
 		move := r.req.Move
 		move.Kind = failover.Failback
 		if slices.ContainsFunc(away[from], func(n int) bool { return first[n] != r.req.Region }) {
@@ -329,7 +340,7 @@ func (r *RecoveryRun) failBack(ctx context.Context) error {
 			return err
 		}
 	}
-	return nil
+	return leftBehind
 }
 
 func (r *RecoveryRun) verify(ctx context.Context) error {

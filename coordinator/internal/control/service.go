@@ -41,6 +41,8 @@ type Service struct {
 
 	// leftOut lists the regions that its tasks treat as if they had been removed.
 	leftOut []string
+	// passesBlocked means that the accounts that a handover has blocked fail no check; see blockedaccounts.go.
+	passesBlocked bool
 }
 
 // Actor is the caller of a method.
@@ -58,7 +60,7 @@ type Actor struct {
 }
 
 func (s *Service) deployment() deployment {
-	return deployment{s.File, s.Arbiter, s.Regions, s.Timeout, s.leftOut}
+	return deployment{s.File, s.Arbiter, s.Regions, s.Timeout, s.leftOut, s.passesBlocked}
 }
 
 // without returns a service that neither asks some regions nor waits for them. They must have no commit that the others lack.

@@ -248,7 +248,8 @@ func (s Recovery) recovered(ctx context.Context) (recovering int, err error) {
 }
 
 // checkUndiverged fails while a region is silent, reports a divergence, or has stalled replicas.
-func (s Recovery) checkUndiverged(ctx context.Context) (err error) {
+func (s Recovery) checkUndiverged(ctx context.Context) error {
+	passed, err := s.accounts.passed(ctx)
 	ctx, cancel := s.within(ctx)
 	defer cancel()
 	for _, region := range s.File.Names() {
@@ -261,7 +262,7 @@ func (s Recovery) checkUndiverged(ctx context.Context) (err error) {
 		for _, d := range status.Diverged {
 			err = errors.Join(err, fmt.Errorf("%s: %s", text.Escape(d.Gid), text.Escape(d.Why)))
 		}
-		if status.ApplyStuck != "" {
+		if passed.stall(status) != "" {
 			err = errors.Join(err, fmt.Errorf("the replicas in %s are stalled: %s", region, text.Escape(status.ApplyStuck)))
 		}
 	}

@@ -34,7 +34,11 @@ type Unattended struct {
 
 // Unattended returns that task for a coordinator of the service's region. prepare fails unless that region may be promoted or take slots.
 func (s *Service) Unattended(member string, prepare func(context.Context, survival.Kind, *slot.Map) error, log *slog.Logger) Unattended {
-	without := func(regions []string) Recovery { return s.without(regions).Recovery() }
+	without := func(regions []string) Recovery {
+		view := s.without(regions)
+		view.passesBlocked = true
+		return view.Recovery()
+	}
 	return Unattended{s.Recovery(), s.Region, Actor{Name: "coordinator " + member, Role: auth.RoleAdmin}, log, without, prepare}
 }
 
