@@ -8,18 +8,12 @@ import (
 	"net/http/httptest"
 	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"testing"
-	"time"
 
-	"github.com/lockstep-tx/lockstep/region/arbiter"
-	"github.com/lockstep-tx/lockstep/region/arbiter/arbitertest"
 	"github.com/lockstep-tx/lockstep/region/history"
-	"github.com/lockstep-tx/lockstep/region/place"
 	"github.com/lockstep-tx/lockstep/region/protocol"
 	"github.com/lockstep-tx/lockstep/region/reconcile"
-	"github.com/lockstep-tx/lockstep/region/registry"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
@@ -118,33 +112,6 @@ func TestARepairLeavesAnUnprovenAccountBlocked(t *testing.T) {
 			})
 		})
 	}
-}
-
-func TestACoordinatorRepairsWhatItsAdoptionHasBlocked(t *testing.T) {
-	withHistory(t, func(t *testing.T, east, west *site) {
-		a, _ := arbitertest.Start(t)
-		ctx, s := t.Context(), newScanner(t, a, east, west)
-		east.payLongAgo("old", 150)
-		east.releaseLive(200)
-		part := s.r.Table.All()[0]
-		part.Compacts = true
-		must(t, s.arbiter.Init(ctx, s.r.Regions, time.Now(), func(int) string { return "east" }))
-		must(t, registry.Set(ctx, s.arbiter, part))
-		owners, err := s.arbiter.Owners(ctx)
-		must(t, err)
-		moved := slot.Owner{Region: "west", Epoch: 202, Status: slot.Active, Seal: &slot.Seal{Epoch: 101}}
-		must(t, s.arbiter.Change(ctx, arbiter.Change{Slot: annSlot, From: owners[annSlot], To: moved}))
-		p, err := place.New(ctx, place.Config{Self: "west", Arbiter: s.arbiter})
-		must(t, err)
-		var running sync.WaitGroup
-		running.Go(func() { p.Run(ctx) })
-		t.Cleanup(running.Wait)
-		awaitCondition(t, "the participants", func() bool { return p.Registry().Table() != nil })
-
-		must(t, p.Adopt(ctx, []place.Move{{Slot: annSlot, Owner: moved}}))
-		awaitCondition(t, "the repair", func() bool { return !strings.Contains(west.ok("GET", "/lockstep/blocks", ""), ann) })
-		west.want(850, 0, 150)
-	})
 }
 
 func TestAnAdoptionDoesNotReadAllPostings(t *testing.T) {

@@ -18,9 +18,6 @@ import (
 
 // This file repairs the accounts that an adoption has blocked. Their blocks are its only state, and several coordinators may run it at once.
 
-// Move is the argument of Release and Adopt, for callers that do not run an engine.
-type Move = engine.Move
-
 const (
 	repairsAtOnce = 4
 	// longestRepairPause limits the cost of an account that needs an operator.
@@ -87,7 +84,7 @@ func (p *Place) repairAccount(ctx context.Context, part *registry.Participant, i
 	}
 	ctx, cancel := context.WithTimeout(ctx, movingTimeout)
 	defer cancel()
-	snapshot, from, err := p.released(ctx, part, Move{Slot: n, Owner: owners[n]})
+	snapshot, from, err := p.released(ctx, part, engine.Move{Slot: n, Owner: owners[n]})
 	if err != nil || snapshot == nil {
 		return err
 	}
