@@ -13,7 +13,19 @@ import (
 const (
 	minInFlight = 32
 	maxInFlight = 2048
+	// swampedInFlight is the limit for a participant that has stopped answering in time. It may go on with the calls that timed out,
+	// so even minInFlight new ones in each timeout can keep its queue growing.
+	swampedInFlight = 2
 )
+
+// timeouts has a participant's calls that have timed out since its last answer. Both of its lanes share it.
+type timeouts struct {
+	calls        int
+	accountSlots map[int]bool
+}
+
+// isSwamped is false if only one or two accounts hang.
+func (t *timeouts) isSwamped() bool { return t.calls >= minInFlight/2 && len(t.accountSlots) > 2 }
 
 // pacer limits the calls in flight to what each participant answers well within the timeout. Without it, a backlog queues at the
 // participant until every call times out, including those of live payments, and the retries keep it that way.
@@ -34,8 +46,9 @@ type laneKey struct {
 type lane struct {
 	limit, inFlight int
 	waiting         []waitingCall
-	// reduced is when limit was last halved. Calls that started earlier say nothing about the new limit.
-	reduced     time.Time
+	// stepped is when a slow call last changed limit. Calls that started earlier say nothing about the new limit.
+	stepped     time.Time
+	timeouts    *timeouts
 	dispatching bool
 	// yielding counts the takeovers that the lane waits for.
 	yielding int
@@ -60,7 +73,9 @@ func (p *pacer) laneOf(call *engine.Call, retry bool) *lane {
 	host, _, _ := strings.Cut(address, "/")
 	key := laneKey{host, retry}
 	if p.lanes[key] == nil {
-		p.lanes[key] = &lane{limit: minInFlight}
+		shared := &timeouts{accountSlots: map[int]bool{}}
+		p.lanes[key] = &lane{limit: minInFlight, timeouts: shared}
+		p.lanes[laneKey{host, !retry}] = &lane{limit: minInFlight, timeouts: shared}
 	}
 	return p.lanes[key]
 }
@@ -86,7 +101,7 @@ func (p *pacer) dispatch(l *lane) {
 			p.mu.Lock()
 			defer p.mu.Unlock()
 			l.inFlight--
-			l.adjust(began, next.call.Timeout, result)
+			l.adjust(began, next.call, result)
 			p.dispatch(l)
 		})
 		p.mu.Lock()
@@ -94,12 +109,30 @@ func (p *pacer) dispatch(l *lane) {
 	l.dispatching = false
 }
 
-func (l *lane) adjust(began time.Time, timeout time.Duration, result engine.CallResult) {
-	switch took := time.Since(began); {
-	case began.Before(l.reduced):
-	case took > timeout/2:
-		l.limit, l.reduced = max(l.limit/2, minInFlight), time.Now()
-	case took < timeout/4 && len(l.waiting) > 0 && result.Outcome == txn.Done:
+func (l *lane) adjust(began time.Time, call *engine.Call, result engine.CallResult) {
+	took := time.Since(began)
+	isSlow := took > call.Timeout/2
+	if isSlow && result.Outcome == txn.Unknown {
+		l.timeouts.calls++
+		l.timeouts.accountSlots[call.AccountSlot] = true
+	} else {
+		l.timeouts.calls = 0
+		clear(l.timeouts.accountSlots)
+	}
+	switch {
+	case l.timeouts.isSwamped():
+		l.stepTo(swampedInFlight)
+	case began.Before(l.stepped):
+	case isSlow && l.limit >= minInFlight:
+		l.stepTo(max(l.limit/2, minInFlight))
+	case took >= call.Timeout/4 && l.limit < minInFlight:
+		l.stepTo(l.limit + 1)
+	case took < call.Timeout/4 && (l.limit < minInFlight || len(l.waiting) > 0 && result.Outcome == txn.Done):
 		l.limit = min(l.limit+1, maxInFlight)
 	}
+}
+
+func (l *lane) stepTo(limit int) {
+	l.limit = limit
+	l.stepped = time.Now()
 }

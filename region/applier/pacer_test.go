@@ -17,6 +17,10 @@ func (f invokerFunc) Start(c *engine.Call, done func(engine.CallResult)) { f(c, 
 
 // drain makes n calls with a timeout of one second. answerAt says when the participant answers a call that arrives now.
 func drain(n int, answerAt func() time.Time) (timedOut int64, took time.Duration) {
+	return drainAccounts(n, n, answerAt)
+}
+
+func drainAccounts(n, accounts int, answerAt func() time.Time) (timedOut int64, took time.Duration) {
 	var mu sync.Mutex
 	p := &pacer{lanes: map[laneKey]*lane{}, invoker: invokerFunc(func(c *engine.Call, done func(engine.CallResult)) {
 		mu.Lock()
@@ -30,9 +34,9 @@ func drain(n int, answerAt func() time.Time) (timedOut int64, took time.Duration
 	var all sync.WaitGroup
 	var failed atomic.Int64
 	began := time.Now()
-	for range n {
+	for i := range n {
 		all.Add(1)
-		p.start(&engine.Call{URL: "http://wallet/apply", Timeout: time.Second}, false, func(r engine.CallResult) {
+		p.start(&engine.Call{URL: "http://wallet/apply", Timeout: time.Second, AccountSlot: i % accounts}, false, func(r engine.CallResult) {
 			if r.Outcome != txn.Done {
 				failed.Add(1)
 			}
@@ -65,6 +69,31 @@ func TestADistantParticipantGetsManyCallsAtOnce(t *testing.T) {
 		timedOut, took := drain(20_000, func() time.Time { return time.Now().Add(100 * time.Millisecond) })
 		if timedOut != 0 || took > 2*time.Second {
 			t.Errorf("%d calls timed out, and the backlog took %v", timedOut, took)
+		}
+	})
+}
+
+func TestASlowParticipantThatFinishesAbandonedCallsIsNotSwamped(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const calls, cost = 2000, 50 * time.Millisecond
+		var free time.Time
+		var longestQueue time.Duration
+		timedOut, took := drain(calls, func() time.Time {
+			queue := max(time.Until(free), 0) + cost
+			longestQueue = max(longestQueue, queue)
+			free = time.Now().Add(queue)
+			return free
+		})
+		if timedOut > calls/3 || longestQueue > 3*time.Second || took > calls*cost*11/10 {
+			t.Errorf("%d calls timed out, the queue reached %v, and the backlog took %v", timedOut, longestQueue, took)
+		}
+	})
+}
+
+func TestAnAccountThatHangsDoesNotNarrowItsLane(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		if _, took := drainAccounts(10*minInFlight, 1, func() time.Time { return time.Now().Add(time.Hour) }); took != 10*time.Second {
+			t.Errorf("ten rounds of timeouts took %v", took)
 		}
 	})
 }
