@@ -391,6 +391,8 @@ type effect struct {
 	answer string // to the last call
 	// isNew means that its first try is the only one, of any process, that is not marked as resent.
 	isNew bool
+	// wasParked exempts its next try from retriesAtOnce. Parked events have their own limit, so neither kind starves the other.
+	wasParked bool
 }
 
 // pending is one event whose effects are not all applied.
@@ -550,7 +552,7 @@ func (a *Applier) round(ctx context.Context, w *work) (progress bool, err error)
 	a.call(ctx, w)
 	// Only failing events stay, so that one account cannot fill the window with other accounts' events.
 	w.window = slices.DeleteFunc(w.window, (*pending).done)
-	w.park(limits.loaded)
+	a.park(w, limits.loaded)
 	applied := w.applied()
 	progress = applied > before
 	if progress && !a.noteOf(w, applied) {
@@ -572,12 +574,14 @@ func (a *Applier) call(ctx context.Context, w *work) {
 	// Longest wait first, so that one account's retries cannot starve the others.
 	slices.SortStableFunc(effects, func(x, y *effect) int { return x.again.Compare(y.again) })
 	for _, e := range effects {
-		if e.done || now.Before(e.again) || e.tries > 0 && retries >= retriesAtOnce {
+		isLimited := e.tries > 0 && !e.wasParked
+		if e.done || now.Before(e.again) || isLimited && retries >= retriesAtOnce {
 			continue
 		}
-		if e.tries > 0 {
+		if isLimited {
 			retries++
 		}
+		e.wasParked = false
 		e.again = now.Add(min(50*time.Millisecond<<min(e.tries, 10), backOffMax))
 		e.tries++
 		if e.tries > 1 || e.call == nil { // the participant may be registered otherwise by now

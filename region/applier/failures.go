@@ -19,7 +19,7 @@ type Failure struct {
 
 const persistentAfter = 6
 
-// Failures returns the failed effects of the chains that this process applies, except for parked ones.
+// Failures returns the failed effects of the chains that this process applies, except for parked ones; see park.
 func (a *Applier) Failures() (all []Failure) {
 	for _, list := range a.failures.Range {
 		all = append(all, list.([]Failure)...)

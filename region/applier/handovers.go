@@ -56,15 +56,15 @@ func (r *recentOwners) firstPurpose(owners *slot.Map, region string, branch *pos
 	r.observe(owners)
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if owners[branch.AccountSlot].Region == region && !r.slots[branch.AccountSlot].arrivedDuring(branch.Tx) { // A home has had the confirm.
+	if owners[branch.AccountSlot].Region == region && !r.slots[branch.AccountSlot].arrivedAfter(branch) { // A home has had the confirm.
 		return posting.Resend
 	}
 	return posting.DeliveryOf(branch.Tx, r.slots[branch.Slot].ownerFor(branch.Tx, owners[branch.Slot]))
 }
 
-// arrivedDuring reports whether a handover has moved the slot since a transaction began.
-func (s *succession) arrivedDuring(tx *txn.State) bool {
-	return s.previous.Epoch != 0 && s.previous.Region != s.latest.Region && tx.BegunAt <= s.sinceMillis
+// arrivedAfter reports whether a handover has moved the slot since a branch was confirmed.
+func (s *succession) arrivedAfter(r *posting.Record) bool {
+	return s.previous.Epoch != 0 && s.previous.Region != s.latest.Region && max(r.Tx.BegunAt, r.Branch.Two.DoneAt) <= s.sinceMillis
 }
 
 // ownerFor returns the owner of a transaction's epoch, if only a planned move has followed it. Otherwise it returns the present one.

@@ -18,10 +18,10 @@ func TestOnlyAPlannedMoveLeavesAFirstDeliveryUnmarked(t *testing.T) {
 	later := slot.Owner{Region: "west", Epoch: 402, Status: slot.Active}
 	const gidSlot, accountSlot = 0, 1
 	for name, c := range map[string]struct {
-		moving  int
-		owners  []slot.Owner
-		begunAt int64
-		want    posting.Purpose
+		moving      int
+		owners      []slot.Owner
+		confirmedAt int64
+		want        posting.Purpose
 	}{
 		"sealed":                   {gidSlot, []slot.Owner{east, sealed}, 1, posting.Replicate},
 		"given":                    {gidSlot, []slot.Owner{east, given}, 1, posting.Replicate},
@@ -39,7 +39,7 @@ func TestOnlyAPlannedMoveLeavesAFirstDeliveryUnmarked(t *testing.T) {
 		for _, owner := range c.owners {
 			owners := &slot.Map{east, east}
 			owners[c.moving] = owner
-			branch := &posting.Record{Tx: &txn.State{Epoch: 201, BegunAt: c.begunAt}}
+			branch := &posting.Record{Tx: &txn.State{Epoch: 201, BegunAt: 1}, Branch: &txn.Branch{Two: txn.OpState{DoneAt: c.confirmedAt}}}
 			branch.Slot, branch.AccountSlot = gidSlot, accountSlot
 			got = recent.firstPurpose(owners, "west", branch)
 		}

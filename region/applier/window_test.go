@@ -3,6 +3,7 @@ package applier
 import (
 	"fmt"
 	"math"
+	"slices"
 	"testing"
 
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
@@ -59,4 +60,45 @@ func TestABacklogStaysWithinItsShareAndLosesNothing(t *testing.T) {
 	if a.Lag() != 0 {
 		t.Errorf("the lag is %d", a.Lag())
 	}
+}
+
+// failingChain has payments whose first branch always fails. Nothing applies them until the test calls round.
+func failingChain(t *testing.T, payments int) (*rig, *Applier, *work) {
+	r := newRig(t)
+	a, stop := r.start()
+	stop()
+	for i := range payments {
+		r.add(fmt.Sprint("{s}", i), txn.ModeTCC, true)
+		r.c.refuse[fmt.Sprintf("{s}%d/0", i)] = math.MaxInt
+	}
+	return r, a, &work{at: [2]int{1, slot.Of("{s}")}}
+}
+
+func TestParkedEventsHideNoOtherAccount(t *testing.T) {
+	t.Parallel()
+	r, a, w := failingChain(t, 30)
+	r.c.refuse["{s}20/1"] = math.MaxInt
+	a.behind.Store(slot.Count)
+	for range 10 {
+		if _, err := a.round(t.Context(), w); err != nil {
+			t.Fatal(err)
+		}
+	}
+	a.noteFailures(w)
+	if len(w.parked) == 0 || !slices.ContainsFunc(a.Failures(), func(f Failure) bool { return f.Account == "bob" }) {
+		t.Errorf("%d events are parked, and the failures are %+v", len(w.parked), a.Failures())
+	}
+}
+
+func TestParkedEventsDoNotStarveTheOldestOne(t *testing.T) {
+	t.Parallel()
+	r, a, w := failingChain(t, retriesAtOnce+1)
+	r.c.refuse["{s}0/0"] = 1
+	r.until("the oldest payment is applied", func() bool {
+		if _, err := a.round(t.Context(), w); err != nil {
+			t.Fatal(err)
+		}
+		a.park(w, 1)
+		return a.Have(w.at[0], w.at[1]) >= 2
+	})
 }
