@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"net/http"
 	"strconv"
 	"strings"
 	"testing"
@@ -33,4 +34,14 @@ func TestARejoinPassesAnAccountThatAHandoverHasBlocked(t *testing.T) {
 	})
 	s.wantBlocked("west", blocked)
 	s.awaitOutput("region verify --slots 0", false, "unusable accounts in west: 1", blocked)
+
+	s.killRegion("west") // Nothing has shown that east's replica is right.
+	s.await("east has all slots", func(_ survival.Roster, owners *slot.Map) bool { return activeSlots(owners)["east"] == slot.Count })
+	eventually(t, time.Minute, "the account is blocked at its new home", func() bool {
+		code, text, err := branchCall(s.wallet["east"]+"/wallet/pay/try", "direct", "01", "try", walletBranch("", "pay", blocked, 1).Payload, nil)
+		if code == http.StatusOK {
+			t.Fatal("east has taken a debit")
+		}
+		return err == nil && strings.Contains(text, "account_blocked")
+	})
 }

@@ -2,6 +2,9 @@ package control
 
 import (
 	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
 	"slices"
 	"strings"
 
@@ -14,7 +17,9 @@ import (
 
 // This file lets an unattended rejoin pass the accounts that a handover has blocked. None of them becomes spendable, because:
 //  1. The rejoin leaves the block and the findings as they are, and the slot cannot be handed over.
-//  2. A finding in another region passes only if a failover to that region would block the account; see blockFindings.
+//  2. The account's replica in the rejoining region is blocked first, because a damaged home proves nothing about it.
+//     A failover leaves that block in place.
+//  3. A finding passes only in a region that has blocked its account.
 
 // passedAccounts has the blocks that do not stop a task.
 type passedAccounts []place.AccountProblem
@@ -38,6 +43,46 @@ func (s Accounts) passed(ctx context.Context) (all passedAccounts, _ error) {
 	return all, nil
 }
 
+// blockReplicas returns passed with the blocks that it has stored in a region.
+func (s Accounts) blockReplicas(ctx context.Context, passed passedAccounts, region string) (passedAccounts, error) {
+	if len(passed) == 0 {
+		return nil, nil
+	}
+	databases, err := s.databases(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for _, database := range databases {
+		for _, block := range passed {
+			block.Cause = history.AdoptionRefused + "it was blocked in " + block.Region + " when this region rejoined"
+			block.Region = region
+			if block.Participant != database.Name || database.Endpoints[region] == "" || passed.hasAccount(block) {
+				continue
+			}
+			if err := s.storeBlock(ctx, database.Endpoints[region], block); err != nil {
+				return nil, fmt.Errorf("block account %q of %s in %s: %w", block.Account, block.Participant, region, err)
+			}
+			passed = append(passed, block)
+		}
+	}
+	return passed, nil
+}
+
+func (s Accounts) storeBlock(ctx context.Context, endpoint string, block place.AccountProblem) error {
+	body, err := json.Marshal(map[string]string{"do": "block", "account": block.Account, "cause": block.Cause})
+	if err != nil {
+		return err
+	}
+	ctx, cancel := s.within(ctx)
+	defer cancel()
+	_, err = s.callParticipant(ctx, http.MethodPost, endpoint, protocol.Repair, body)
+	return err
+}
+
+func (all passedAccounts) in(region string) passedAccounts {
+	return slices.DeleteFunc(slices.Clone(all), func(p place.AccountProblem) bool { return p.Region != region })
+}
+
 func (all passedAccounts) hasSlot(n int) bool {
 	return slices.ContainsFunc(all, func(p place.AccountProblem) bool { return p.Slot == n })
 }
@@ -51,7 +96,7 @@ func (all passedAccounts) hasAccount(other place.AccountProblem) bool {
 // covers excludes a lost transaction, which also concerns other accounts.
 func (all passedAccounts) covers(f reconcile.Finding) bool {
 	return notLost(f) && slices.ContainsFunc(all, func(p place.AccountProblem) bool {
-		return p.Participant == f.Participant && p.Account == f.Account && (p.Region == f.Region || f.MakesUnusable())
+		return p.Participant == f.Participant && p.Account == f.Account && p.Region == f.Region
 	})
 }
 

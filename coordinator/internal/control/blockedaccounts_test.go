@@ -20,8 +20,8 @@ func TestABlockExcusesOnlyItsOwnAccount(t *testing.T) {
 		{"west", "wallet", "bob", reconcile.AmountAltered, false},
 		{"west", "points", "ann", reconcile.AmountAltered, false},
 		{"west", "wallet", "ann", reconcile.TxMissing, false},
-		{"east", "wallet", "ann", reconcile.EffectMissing, true},
-		{"east", "wallet", "ann", reconcile.AmountAltered, false}, // A failover would not block it.
+		{"east", "wallet", "ann", reconcile.EffectMissing, false},
+		{"east", "wallet", "ann", reconcile.AmountAltered, false},
 	} {
 		f := reconcile.Finding{Region: c.region, Participant: c.participant, Account: c.account, Class: c.class, Gid: "g", Status: reconcile.Open}
 		if got := passed.covers(f); got != c.want {

@@ -38,6 +38,9 @@ func (r *RecoveryRun) compare(ctx context.Context) error {
 			return err
 		}
 		if round == compareRounds || len(repairable(unresolved, r.req.Region)) == 0 { // A repair is better than a block.
+			if passed, err = r.s.accounts.blockReplicas(ctx, passed, r.req.Region); err != nil {
+				return err
+			}
 			unresolved = slices.DeleteFunc(unresolved, passed.covers)
 		}
 		verdict := scan.Verdict(unresolved)

@@ -313,10 +313,10 @@ func (r *RecoveryRun) failBack(ctx context.Context) error {
 	}
 	var leftBehind error
 	for _, from := range slices.Sorted(maps.Keys(away)) {
-		if blocked := inSlots(slices.Clone(passed), away[from]); len(blocked) > 0 { // Their batch would abort the whole move.
+		if blocked := inSlots(passed.in(from), away[from]); len(blocked) > 0 { // Their batch would abort the whole move.
 			leftBehind = fail(Incomplete, Action{Kind: PlanRepairs}, "some slots stay in %s until their blocked accounts are repaired: %s", from, AccountList(blocked))
 		}
-		if away[from] = slices.DeleteFunc(away[from], passed.hasSlot); len(away[from]) == 0 {
+		if away[from] = slices.DeleteFunc(away[from], passed.in(from).hasSlot); len(away[from]) == 0 {
 			continue
 		}
 		move := r.req.Move
