@@ -75,7 +75,7 @@ func TestKubernetesAcceptsTheChart(t *testing.T) {
 		"example":     {nil, []string{"statefulset.apps/lockstep ", "statefulset.apps/lockstep-arbiter", "deployment.apps/lockstep-payments", "job.batch/", "poddisruptionbudget", "networkpolicy", "servicemonitor", "certificate.cert-manager.io/lockstep-arbiter"}},
 		"witness":     {[]string{"region=witness", "coordinator.enabled=false", "payments.enabled=false", "initRegions=null"}, []string{"statefulset.apps/lockstep-arbiter"}},
 		"autoscaling": {[]string{"regions=null", "initRegions=null", "arbiter.enabled=false", "payments.enabled=false", "autoscaling.enabled=true"}, []string{"horizontalpodautoscaler"}},
-		"backup":      {[]string{"backup.enabled=true", "backup.repository=tools", "backup.existingClaim=disk", "backup.keysetSecret=keys", "backup.envSecret=env", "serviceAccountName=pay", "podLabels.team=pay"}, []string{"cronjob.batch/lockstep-backup-region", "cronjob.batch/lockstep-backup-arbiter"}},
+		"backup":      {[]string{"backup.enabled=true", "backup.repository=tools", "backup.existingClaim=disk", "backup.keysetSecret=keys", "backup.envSecret=env", "journal.urlKeys={a,b}", "serviceAccountName=pay", "podLabels.team=pay"}, []string{"cronjob.batch/lockstep-backup-region", "cronjob.batch/lockstep-backup-arbiter"}},
 		"channels":    {[]string{"payments.public.enabled=true", "payments.public.tlsSecret=a", "payments.public.channelsSecret=b", "payments.signingKeySecret=c", "payments.secretMounts={d}"}, []string{"service/lockstep-payments-public"}},
 		"own secrets": {[]string{"certManager.enabled=false", "coordinator.tlsSecret=a", "arbiter.tlsSecret=b", "payments.tlsSecret=d", "serviceMonitor.tlsSecret=c", "secretMounts={keys}"}, []string{"statefulset.apps/lockstep "}},
 	} {
@@ -120,10 +120,24 @@ func TestTheChartGivesTheBackupsCopyAVolume(t *testing.T) {
 	}
 }
 
+func TestTheChartTakesSeveralJournalDatabases(t *testing.T) {
+	for keys, want := range map[string][]string{
+		"null":  {`LOCKSTEP_JOURNAL_URL_FILE, value: "/etc/lockstep/journal/url"`, `journal-owner, key: "url"`},
+		"{b,a}": {`LOCKSTEP_JOURNAL_DATABASE_FILES, value: "/etc/lockstep/journal/b,/etc/lockstep/journal/a"`, `journal-owner, key: "b"`, `journal-owner, key: "a"`, "name: migrate-1"},
+	} {
+		manifests, err := render(t, "east", "backup.enabled=true", "backup.repository=tools", "backup.location=s3://backups", "journal.urlKeys="+keys)
+		must(t, err)
+		contains(t, manifests, want...)
+		if got := strings.Count(manifests, want[0]); got != 3 {
+			t.Errorf("%s: %d containers have the journal, want the coordinator and two backups", keys, got)
+		}
+	}
+}
+
 func TestTheChartNamesInvalidValues(t *testing.T) {
 	for value, want := range map[string]string{
 		"payments.databaseSecret=": "set payments.databaseSecret", "payments.dbConnections=2": "dbConnections", "payments.public.enabled=true": "payments.public.tlsSecret",
-		"backup.enabled=true":   "either backup.location",
+		"backup.enabled=true": "either backup.location", "journal.urlKeys={a,a}": "urlKeys",
 		"coordinator.replcas=2": "replcas", "region=East": "region", "region=north": "no region north", "image.tag=": "set image.tag",
 		"coordinator.replicas=3": "must list all 3", "arbiter.replicas=2": "4 members", "certManager.enabled=false": "tlsSecret or certManager.enabled",
 	} {

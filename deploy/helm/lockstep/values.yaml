@@ -24,6 +24,9 @@ journal:
   existingSecret: ""
   # A Secret with the owner's url, if that user may not create tables. Only an init container gets it.
   migrationSecret: ""
+  # For several databases, list one key for each. Both Secrets and backup.journalSecret need every key.
+  # The order is permanent; see docs/scaling.md.
+  urlKeys: [url]
 
 # Certificates come from cert-manager, or from the existing Secrets named below, each with tls.crt, tls.key and ca.crt.
 # Use one CA for all regions.

@@ -114,3 +114,10 @@ volumes:
 {{- define "lockstep.seconds" -}}
 {{ toDate "2006-01-02T15:04:05Z07:00" "1970-01-01T00:00:00Z" | mustDateModify (toString .) | unixEpoch }}
 {{- end }}
+
+{{/* The variable that names the files of the journal's Secret. An upgrade with --reuse-values may have no urlKeys. */}}
+{{- define "lockstep.journalEnv" -}}
+{{- $files := list }}
+{{- range .Values.journal.urlKeys | default (list "url") }}{{ $files = append $files (print "/etc/lockstep/journal/" .) }}{{ end -}}
+{name: {{ ternary "LOCKSTEP_JOURNAL_URL_FILE" "LOCKSTEP_JOURNAL_DATABASE_FILES" (eq (len $files) 1) }}, value: {{ join "," $files | quote }}}
+{{- end }}

@@ -31,6 +31,7 @@ spec:
         spec:
           {{- include "lockstep.pod" $ | nindent 10 }}
           {{- include "lockstep.volumes" $ | nindent 10 }}
+            - {name: journal, secret: {secretName: {{ $backup.journalSecret | default $.Values.journal.existingSecret }}}}
             {{- if and $copies (not ($backup.copyStorage).size) }}
             {{- /* No sizeLimit: it does not show as free space, and the kubelet enforces it by eviction. */}}
             - {name: copy, emptyDir: {}}
@@ -61,6 +62,7 @@ spec:
             - name: backup
               {{- include "lockstep.container" (dict "Values" (dict "image" $image)) | nindent 14 }}
               {{- include "lockstep.mounts" $ | nindent 14 }}
+                - {name: journal, mountPath: /etc/lockstep/journal, readOnly: true}
                 {{- if $copies }}
                 - {name: copy, mountPath: /copy}
                 {{- end }}
@@ -87,7 +89,7 @@ spec:
                 - {{ quote . }}
                 {{- end }}
               env:
-                - {name: LOCKSTEP_JOURNAL_URL, valueFrom: {secretKeyRef: {name: {{ $backup.journalSecret | default $.Values.journal.existingSecret }}, key: url}}}
+                - {{ include "lockstep.journalEnv" $ }}
                 {{- if $copies }}
                 - {name: LOCKSTEP_BACKUP_COPY_DIR, value: /copy}
                 {{- end }}

@@ -30,14 +30,16 @@ spec:
       terminationGracePeriodSeconds: {{ add $delay $drain 20 }}
       initContainers:
         {{- include "lockstep.sidecars" . | nindent 8 }}
-      {{- with .Values.journal.migrationSecret }}
-        - name: migrate
+      {{- if .Values.journal.migrationSecret }}
+      {{- range $i, $key := .Values.journal.urlKeys | default (list "url") }}
+        - name: migrate{{ if $i }}-{{ $i }}{{ end }}
           {{- include "lockstep.container" $ | nindent 10 }}
           {{- include "lockstep.mounts" $ | nindent 10 }}
           args: [migrate]
           env:
-            - {name: LOCKSTEP_JOURNAL_URL, valueFrom: {secretKeyRef: {name: {{ . }}, key: url}}}
+            - {name: LOCKSTEP_JOURNAL_URL, valueFrom: {secretKeyRef: {name: {{ $.Values.journal.migrationSecret }}, key: {{ quote $key }}}}}
           resources: {{ toJson $.Values.coordinator.resources }}
+      {{- end }}
       {{- end }}
       containers:
         - name: coordinator
@@ -47,7 +49,7 @@ spec:
           args: [serve, --config, /etc/lockstep/config/lockstep.yaml, --advertise-grpc, "$(POD_IP):36790"]
           env:
             - {name: POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
-            - {name: LOCKSTEP_JOURNAL_URL_FILE, value: /etc/lockstep/journal/url}
+            - {{ include "lockstep.journalEnv" . }}
             {{- if ((.Values.coordinator.resources).limits).memory }}
             - {name: LOCKSTEP_CONTAINER_MEMORY, valueFrom: {resourceFieldRef: {resource: limits.memory}}}
             {{- end }}
