@@ -142,6 +142,7 @@ func TestARegionWithTwoOfEachStoreIsRestored(t *testing.T) {
 	l.payMore(20)
 	l.end(time.Minute, d.more)
 
+	d.wantNoListWithoutCluster1()
 	d.killEast()
 	emptyDatabases(t, append(d.journals(), d.databases...)...)
 	emptyClusters(t, d.etcd...)
@@ -154,6 +155,48 @@ func TestARegionWithTwoOfEachStoreIsRestored(t *testing.T) {
 	d.transfer("east", "restored", 1)
 	l.exact(l.ok, d.more, time.Minute)
 	d.wantListed(l)
+
+	d.killRegion("west")
+	d.region(0, "", "failover", "--from", "west", "--to", "east", "--confirm-region", "west", "--plan", "any", "--fenced-by", "power", "--at-risk", "allow")
+	location = filepath.Join(t.TempDir(), "seed")
+	runCLI(t, 0, "", backup("create", d.journal)...)
+	d.seedWest(location, len(l.ok))
+	d.transfer("west", "seeded", 0)
+	d.transfer("west", "seeded", 1)
+	l.exact(l.ok, d.more, time.Minute)
+}
+
+// wantNoListWithoutCluster1 empties that cluster while east owns its slots.
+func (d *shardedDeployment) wantNoListWithoutCluster1() {
+	d.second.kill()
+	emptyClusters(d.t, d.etcd[1])
+	d.second.launch(filepath.Join(d.t.TempDir(), "addr.json"))
+	d.awaitOutput("region status", true, "its etcd is empty")
+	east := d.coord["east"]
+	east.kill()
+	east.restart() // A start probes every cluster.
+	if _, _, err := east.client().List(d.t.Context(), &apipb.ListRequest{PageSize: 1000}); err == nil || !strings.Contains(err.Error(), "etcd cluster 1") {
+		d.t.Errorf("a list without the lost cluster's transactions: %v", err)
+	}
+}
+
+// seedWest restores east's backup into new stores for west: one etcd, two journal databases and two wallet databases.
+func (d *shardedDeployment) seedWest(location string, payments int) {
+	t, west, journal := d.t, d.coord["west"], twoJournals(d.t)
+	west.args = []string{"--embedded", "--data-dir", t.TempDir(), "--journal-databases", journal, "--region", "west", "--regions-file", d.file}
+	restore, wallet := append([]string{"backup", "restore", "region", location, "--seed"}, west.args...), d.purse["west"].cmd.Args
+	for i := range d.databases {
+		at := slices.IndexFunc(wallet, func(arg string) bool { return strings.HasPrefix(arg, "sqlite:") })
+		wallet[at] = newPostgresDatabase(t)
+		restore = append(restore, "--participant-db", fmt.Sprintf("wallet.%d=%s", i, wallet[at]))
+	}
+	runCLI(t, 0, "region recover", restore...)
+	first, second, _ := strings.Cut(journal, ",")
+	if rows := finishedRows(t, first) + finishedRows(t, second); rows < payments {
+		t.Errorf("the seed has %d rows for %d payments", rows, payments)
+	}
+	d.revive("west")
+	d.recoverRegion(0, "has recovered", "west", "--disks-lost", "--confirm-region", "west")
 }
 
 func TestASingleRegionWithTwoOfEachStoreIsRestored(t *testing.T) {
@@ -191,7 +234,7 @@ func TestASingleRegionWithTwoOfEachStoreIsRestored(t *testing.T) {
 }
 
 func TestARegionWithTwoOfEachStoreRejoins(t *testing.T) {
-	d := shardedDeploymentOn(t, twoJournals(t), 2, surviveFlags...)
+	d := shardedDeploymentOn(t, newPostgresDatabase(t), 2, surviveFlags...)
 	s, east, older := survivorOf(t, d.deployment), d.coord["east"], newPostgresDatabase(t)
 	d.coord["west"].kill() // It must read the address of east's second coordinator.
 	d.coord["west"].restart()
@@ -200,19 +243,34 @@ func TestARegionWithTwoOfEachStoreRejoins(t *testing.T) {
 	l.payMore(20)
 	s.finish(l)
 	const server = "LOCKSTEP_TEST_POSTGRES_URL"
+	awaitFailover := func() {
+		s.await("west has all slots", func(_ survival.Roster, owners *slot.Map) bool { return activeSlots(owners)["west"] == slot.Count })
+	}
+	wantRejoined := func(name string) {
+		s.awaitProtected()
+		d.transfer("east", name, 0)
+		d.transfer("east", name, 1)
+		l.exact(l.ok, d.more, time.Minute)
+		d.wantListed(l)
+	}
 	for _, round := range []struct {
 		name   string
 		damage func()
 	}{
+		{"an-empty-journal", func() { emptyDatabases(t, d.journal) }},
+		{"a-split-journal", func() {
+			old := d.journal
+			d.journal = twoJournals(t)
+			runCLI(t, 0, "the journal is split", "journal", "split", "--from", old, "--to", d.journals()[0], "--to", d.journals()[1])
+			for _, c := range []*coordinator{east, d.second} {
+				copy(c.args[slices.Index(c.args, "--journal-url"):], []string{"--journal-databases", d.journal})
+			}
+		}},
 		{"an-empty-etcd-cluster", func() {
 			copyDatabase(t, server, d.journals()[1], older)
 			emptyClusters(t, d.etcd[1])
 		}},
 		{"an-older-journal-database", func() { copyDatabase(t, server, older, d.journals()[1]) }},
-		{"an-empty-journal-database", func() {
-			emptyDatabases(t, d.journals()[0])
-			east.args = append(east.args, rebindFlag(t, wantServeRefused(t, "journal database 0 is empty", east.args...)))
-		}},
 		{"no-etcd-and-half-a-journal", func() {
 			emptyDatabases(t, d.journals()[1])
 			emptyClusters(t, d.etcd...)
@@ -224,15 +282,18 @@ func TestARegionWithTwoOfEachStoreRejoins(t *testing.T) {
 	} {
 		t.Log("east returns with", round.name)
 		d.killEast()
-		s.await("west has all slots", func(_ survival.Roster, owners *slot.Map) bool { return activeSlots(owners)["west"] == slot.Count })
+		awaitFailover()
 		d.transfer("west", "before-"+round.name, 1)
 		round.damage()
 		s.forgetFailovers("east")
 		d.reviveEast()
-		s.awaitProtected()
-		d.transfer("east", round.name, 0)
-		d.transfer("east", round.name, 1)
-		l.exact(l.ok, d.more, time.Minute)
-		d.wantListed(l)
+		wantRejoined(round.name)
 	}
+
+	t.Log("a journal database returns empty while east's coordinators run")
+	d.setReachable(d.journals()[0], false)
+	awaitFailover()
+	s.forgetFailovers("east")
+	copyDatabase(t, server, newPostgresDatabase(t), d.journals()[0])
+	wantRejoined("an-empty-journal-database")
 }

@@ -58,13 +58,16 @@ func (s *Server) bindStores(ctx context.Context) error {
 		if err != nil {
 			return errors.Join(refusal, fmt.Errorf("read the slots' owners: %w", err))
 		}
-		stores.Owns = func(n int) bool { return owners[n].Region == s.cfg.Region || owners[n].To == s.cfg.Region }
+		stores.Owns = func(n int) bool { return s.ownsOrReceives(owners[n]) }
+		if s.cfg.SurvivesRegion() {
+			stores.IsFailedOver = s.isFailedOver
+		}
 		if stores.WitnessedJournal, err = witness.JournalOf(ctx, r.arbiter, s.cfg.Region, len(clusters)); err != nil {
 			return errors.Join(refusal, err)
 		}
 	}
 	if len(clusters) > 0 {
-		return s.openShards(ctx, identity.Shards{Config: s.cfg, Deployment: stores.Deployment, Owns: stores.Owns, WitnessedJournal: stores.WitnessedJournal})
+		return s.openShards(ctx, identity.Shards{Config: s.cfg, Deployment: stores.Deployment, Owns: stores.Owns, WitnessedJournal: stores.WitnessedJournal, IsFailedOver: stores.IsFailedOver})
 	}
 	return stores.Bind(ctx, s.journal, s.log)
 }

@@ -136,7 +136,7 @@ func open(ctx context.Context, cfg *config.Config, version string, log *slog.Log
 	for _, step := range []func(context.Context) error{
 		s.noted(s.openSecurity), s.noted(s.openKeyset), s.noted(s.openListeners), s.openFront, s.chooseKeyRule,
 		s.noted(timed(s.openStore)), s.noted(timed(s.openJournal)), timed(s.openLastKnown), s.noted(s.awaitRegions),
-		timed(s.openConfinement), s.noted(timed(s.bindAndNoteStores)), timed(s.openParticipantStores), s.noted(s.build), s.admitStores, timed(s.trackReplication), s.buildMonitors, s.registerGauges, s.registerShardGauges,
+		timed(s.openConfinement), s.noted(timed(s.bindAndNoteStores)), timed(s.openParticipantStores), s.noted(s.build), timed(s.watchPairing), s.admitStores, timed(s.trackReplication), s.buildMonitors, s.registerGauges, s.registerShardGauges,
 	} {
 		if err := step(ctx); err != nil {
 			return nil, errors.Join(err, s.Close())

@@ -161,14 +161,19 @@ func (p *prober) disconnect() {
 
 // checkMember fails unless the database is the journal's own and accepts writes. It writes to no other database.
 func (j *database) checkMember(ctx context.Context, id int64, mayBeOutdated bool) error {
-	switch found, err := j.Identity(ctx); {
+	switch parts, err := j.completeParts(ctx); {
 	case err != nil:
 		return err
-	case found.ID != id:
+	case parts[partID] != id:
 		return fmt.Errorf("%s is empty or belongs to another journal; see docs/scaling.md", j.where)
+	case parts[partStage] != stageInUse:
+		return fmt.Errorf("%s has not been used since lockstep journal split; check its address, and restart a coordinator", j.where)
 	}
 	if mayBeOutdated {
 		if err := j.migrate(ctx); err != nil {
+			return err
+		}
+		if err := j.probe(ctx); err != nil {
 			return err
 		}
 	}

@@ -103,11 +103,14 @@ func (j *Journal) checkPositions(ctx context.Context) error {
 			return err
 		}
 	}
+	if err := j.startAfterSplit(ctx); err != nil {
+		return err
+	}
 	_, err := j.Identity(ctx)
 	return err
 }
 
-// open leaves one of several servers to its probe if it is unreachable, read-only or hung.
+// open leaves one of several servers to its probe if it is unreachable, read-only or hung. A missing privilege is an error.
 func (j *database) open(ctx context.Context) error {
 	mayBeDown := j.count > 1 && j.address.file == ""
 	if mayBeDown {
@@ -118,12 +121,19 @@ func (j *database) open(ctx context.Context) error {
 	err := j.connect(ctx, j.address)
 	if err == nil {
 		err = j.prepare(ctx)
+		mayBeDown = mayBeDown && !lacksPrivilege(err)
 	}
 	if err != nil && mayBeDown && j.write != nil && !format.MustKeep(err) {
 		j.markDown(err)
 		return nil
 	}
 	return err
+}
+
+// lacksPrivilege is false for a read-only server, unlike dialect.noRight.
+func lacksPrivilege(err error) bool {
+	const insufficientPrivilege, databaseDenied, tableDenied, columnDenied = "42501", 1044, 1142, 1143
+	return postgresCode(err) == insufficientPrivilege || slices.Contains([]uint16{databaseDenied, tableDenied, columnDenied}, mysqlCode(err))
 }
 
 // Migrate creates or upgrades the tables of one database, including the search index. The database may be one of several.

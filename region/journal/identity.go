@@ -24,10 +24,14 @@ const (
 	// Only one of several databases has a position.
 	partIndex = 6
 	partCount = 7
-	// Split uses these.
-	partCopying   = 8
-	partNonce     = 9
-	partSuccessor = 10
+	// partNonce tells a split's target, or a replacement, from any other database in its position.
+	partNonce = 9
+	// A split's targets have these.
+	partCopying    = 8
+	partGeneration = 11
+	partStage      = 12
+	// A split's source 0 has its targets' nonces from here on. See successorPart.
+	partSuccessors = 1000
 
 	positionRows = "origin = -1 AND part IN (6, 7)"
 
@@ -40,19 +44,23 @@ type Identity struct {
 	ID int64
 	// Paired means that an etcd has recorded the ID.
 	Paired bool
-	// Conflict says why several databases are not one journal, or is empty. With a conflict, ID is 0, and only PairIdentity helps.
+	// Conflict says why several databases are not one journal, or is empty. With a conflict, ID is 0, until PairIdentity or a Replacement.
 	Conflict string
-	// Remaining is the ID of the other databases if the only conflict is that some are empty. Otherwise it is 0.
-	Remaining int64
 }
 
 // Identity returns the database's identity. It fails if the database has another position.
 func (j *database) Identity(ctx context.Context) (Identity, error) {
+	parts, err := j.completeParts(ctx)
+	return Identity{ID: parts[partID], Paired: parts[partPaired] != 0}, err
+}
+
+// completeParts reads the identity, and refuses an incomplete copy.
+func (j *database) completeParts(ctx context.Context) (map[int]int64, error) {
 	parts, err := j.identityParts(ctx, j.read, "lockstep_offset")
 	if err == nil && parts[partCopying] != 0 {
 		err = fmt.Errorf("the journal at %s is an incomplete copy; repeat lockstep journal split", j.where)
 	}
-	return Identity{ID: parts[partID], Paired: parts[partPaired] != 0}, err
+	return parts, err
 }
 
 func (j *database) identityParts(ctx context.Context, q querierRows, table string) (_ map[int]int64, err error) {
@@ -109,12 +117,21 @@ const (
 
 // writeIdentity stores parts of the identity. One of several databases gets its position in the same SQL transaction.
 func (j *database) writeIdentity(ctx context.Context, parts map[int]int64, onConflict string) error {
+	return j.changeIdentity(ctx, onConflict, func(map[int]int64) (map[int]int64, error) { return parts, nil })
+}
+
+// changeIdentity is writeIdentity for parts that depend on the stored ones, which cannot change meanwhile.
+func (j *database) changeIdentity(ctx context.Context, onConflict string, change func(stored map[int]int64) (map[int]int64, error)) error {
 	version := [][]any{{identityOrigin, partVersion, int64(j.identityFormat().Version)}}
 	return j.noteAnd(ctx, offsetColumns, "origin, part", keepStored, version, func(tx *sql.Tx) error { // That row is now locked.
 		stored, err := j.identityParts(ctx, tx, "lockstep_offset")
 		if err == nil && j.count > 1 && stored[partCount] == 0 {
 			err = j.takePosition(ctx, tx)
 		}
+		if err != nil {
+			return err
+		}
+		parts, err := change(stored)
 		if err != nil {
 			return err
 		}

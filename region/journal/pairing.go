@@ -71,7 +71,7 @@ func commonIdentity(found map[int]Identity) Identity {
 	case len(empty) == 0:
 		return common
 	case isAnyPaired:
-		return Identity{Conflict: fmt.Sprintf("journal database %d is empty, and the others are in use", empty[0]), Remaining: common.ID}
+		return Identity{Conflict: fmt.Sprintf("journal database %d is empty, and the others are in use", empty[0])}
 	}
 	return Identity{}
 }
@@ -129,17 +129,32 @@ func (j *Journal) InitIdentity(ctx context.Context, id int64) error {
 // PairIdentity sets the ID and notes that an etcd has recorded it. It requires every database.
 // After a Conflict, pass a new ID, so that a replaced database is refused if it returns.
 func (j *Journal) PairIdentity(ctx context.Context, id int64) error {
-	for _, db := range j.all {
-		if err := db.gate.err(); err != nil {
-			return fmt.Errorf("pairing requires every database: %w", err)
-		}
+	if err := j.requireAll("pairing"); err != nil {
+		return err
 	}
 	j.requireID(0)
 	for _, db := range j.all {
-		if err := db.writeIdentity(ctx, map[int]int64{partID: id, partPaired: 1}, replaceStored); err != nil {
+		if err := db.writeIdentity(ctx, db.pairedParts(id), replaceStored); err != nil {
 			return err
 		}
 	}
 	j.requireID(id)
+	return nil
+}
+
+func (j *database) pairedParts(id int64) map[int]int64 {
+	parts := map[int]int64{partID: id, partPaired: 1}
+	if j.count > 1 {
+		parts[partStage] = stageInUse
+	}
+	return parts
+}
+
+func (j *Journal) requireAll(purpose string) error {
+	for _, db := range j.all {
+		if err := db.gate.err(); err != nil {
+			return fmt.Errorf("%s requires every database: %w", purpose, err)
+		}
+	}
 	return nil
 }

@@ -259,6 +259,8 @@ func TestMissingRightsAreNamed(t *testing.T) {
 		refused("S3cr3t-1", "may not make the tables")
 		open(t, raw) // makes them
 		refused("S3cr3t-1", "lockstep_journal")
+		paired := []string{databases["sqlite"](t), databases["sqlite"](t)}
+		openPaired(t, 7, paired...) // One paired database is enough for a start while the other is only down.
 		grants := []string{"SELECT", "INSERT", "UPDATE", "DELETE"}
 		for i, grant := range grants {
 			if postgres {
@@ -268,6 +270,7 @@ func TestMissingRightsAreNamed(t *testing.T) {
 			}
 			if i < len(grants)-1 {
 				refused("S3cr3t-1", []string{"insert into", "update", "delete from"}[i], "needs SELECT, INSERT, UPDATE and DELETE")
+				wantUnopened(t, "needs SELECT, INSERT, UPDATE and DELETE", paired[0], u.String())
 			}
 		}
 		// Without the right to make tables it does its work on those that are there.

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/region/slot"
@@ -18,6 +19,8 @@ import (
 //  3. The rows are copied and compared.
 //  4. Source 0 records the targets as its successor. Only one list of targets can win this write.
 //  5. The targets lose their marks.
+//
+// Until the first start, a repeated split can replace a lost target. See splitgenerations.go.
 
 // retiredSuffix ends the names of a source's tables after step 2.
 const retiredSuffix = "_retired"
@@ -47,7 +50,7 @@ func Split(ctx context.Context, from, to []string, report func(string)) (err err
 		}
 	}
 	steps := []func(context.Context) error{s.retireSources, s.copyTables, s.recordSuccessor, s.releaseTargets}
-	if s.successor != 0 { // A coordinator may already have changed a released target.
+	if s.isRecorded { // A coordinator may already have changed a released target.
 		steps = steps[2:]
 	}
 	for _, step := range steps {
@@ -62,8 +65,12 @@ type split struct {
 	sources, targets []*database
 	report           func(string)
 	identity         Identity
-	// nonce identifies the targets. successor is the nonce that the sources had recorded at the start, or 0.
-	nonce, successor int64
+	// nonces identifies the targets. successor has the nonces that source 0 had last recorded at the start, if any.
+	nonces, successor []int64
+	// generation is that of successor, until claimTargets begins the next one.
+	generation int64
+	// isRecorded means that the targets are the successor, and only need to be released.
+	isRecorded bool
 }
 
 var errOtherSuccessor = errors.New("the journal has already been split into other databases")
@@ -91,6 +98,7 @@ func (j *database) sourceParts(ctx context.Context) (map[int]int64, error) {
 func (s *split) readSources(ctx context.Context) error {
 	found := map[int]Identity{}
 	var probed int64
+	var all []map[int]int64
 	for i, db := range s.sources {
 		if db.isMissingFile() {
 			return fmt.Errorf("%s does not exist", db.where)
@@ -107,8 +115,13 @@ func (s *split) readSources(ctx context.Context) error {
 		}
 		found[i] = Identity{ID: parts[partID], Paired: parts[partPaired] != 0}
 		if i == 0 {
-			probed, s.successor = parts[partProbe], parts[partSuccessor]
+			probed = parts[partProbe]
+			s.generation, s.successor = lastSuccessor(parts)
 		}
+		all = append(all, parts)
+	}
+	if err := checkGenerations(all); err != nil {
+		return err
 	}
 	if s.identity = commonIdentity(found); s.identity.Conflict != "" {
 		return errors.New(s.identity.Conflict)
@@ -144,6 +157,7 @@ func (s *split) checkSlots(ctx context.Context) error {
 }
 
 func (s *split) claimTargets(ctx context.Context) error {
+	isRevoked := false
 	for _, db := range s.targets {
 		if err := db.connect(ctx, db.address); err != nil {
 			return err
@@ -151,25 +165,34 @@ func (s *split) claimTargets(ctx context.Context) error {
 		if err := db.prepare(ctx); err != nil {
 			return err
 		}
-		nonce, err := s.claim(ctx, db)
+		parts, err := db.identityParts(ctx, db.read, "lockstep_offset")
 		if err != nil {
 			return err
 		}
-		s.nonce = (s.nonce ^ nonce) | 1
+		s.nonces = append(s.nonces, parts[partNonce])
+		isRevoked = isRevoked || parts[partGeneration] > s.generation
 	}
-	if s.successor != 0 && s.successor != s.nonce {
-		return errOtherSuccessor
+	if s.isRecorded = slices.Equal(s.nonces, s.successor) && !isRevoked; s.isRecorded {
+		return nil
 	}
-	return nil
+	s.generation++
+	err := s.revokeSuccessor(ctx)
+	for i := 0; i < len(s.targets) && err == nil; i++ {
+		s.nonces[i], err = s.claim(ctx, s.targets[i])
+	}
+	return err
 }
 
 func (s *split) claim(ctx context.Context, target *database) (nonce int64, _ error) {
 	parts, err := target.identityParts(ctx, target.read, "lockstep_offset")
-	if err != nil || s.successor != 0 {
-		return parts[partNonce], err
+	if err != nil {
+		return 0, err
 	}
 	if parts[partCount] == 0 {
-		claim := map[int]int64{partID: s.identity.ID, partCopying: 1, partNonce: rand.Int64()}
+		claim := map[int]int64{partCopying: 1, partNonce: rand.Int64() | 1}
+		if s.identity.ID != 0 { // A seeded journal has no ID yet, and InitIdentity must find no row for it.
+			claim[partID] = s.identity.ID
+		}
 		if err := target.writeIdentity(ctx, claim, keepStored); err != nil {
 			return 0, err
 		}
@@ -222,24 +245,30 @@ func (s *split) copyTables(ctx context.Context) error {
 }
 
 func (s *split) recordSuccessor(ctx context.Context) error {
-	source := s.sources[0]
-	if err := source.note(ctx, "lockstep_offset"+retiredSuffix+" (origin, part, next_offset)", "origin, part", "", [][]any{{identityOrigin, partSuccessor, s.nonce}}); err != nil {
+	const table = "lockstep_offset" + retiredSuffix
+	var rows [][]any
+	for i, nonce := range s.nonces {
+		rows = append(rows, []any{identityOrigin, successorPart(s.generation, i), nonce})
+	}
+	return s.sources[0].noteAnd(ctx, table+" (origin, part, next_offset)", "origin, part", "", rows, func(tx *sql.Tx) error {
+		parts, err := s.sources[0].identityParts(ctx, tx, table)
+		if _, recorded := lastSuccessor(parts); err == nil && !slices.Equal(recorded, s.nonces) {
+			return errOtherSuccessor
+		}
 		return err
-	}
-	parts, err := source.sourceParts(ctx)
-	if err == nil && parts[partSuccessor] != s.nonce {
-		return errOtherSuccessor
-	}
-	return err
+	})
 }
 
 func (s *split) releaseTargets(ctx context.Context) error {
-	for _, db := range s.targets {
-		// A seeded journal has no ID yet, and InitIdentity must find no row for it.
-		const release = "DELETE FROM lockstep_offset WHERE origin = ? AND (part = ? OR part = ? AND next_offset = 0)"
-		err := db.inTx(ctx, func(tx *sql.Tx) error {
-			_, err := tx.ExecContext(ctx, db.d.bind(release), identityOrigin, partCopying, partID)
-			return err
+	for i, db := range s.targets {
+		err := db.changeIdentity(ctx, replaceStored, func(stored map[int]int64) (map[int]int64, error) {
+			switch {
+			case stored[partNonce] != s.nonces[i] || stored[partGeneration] > s.generation:
+				return nil, errTargetChanged
+			case stored[partCopying] == 0:
+				return nil, nil
+			}
+			return map[int]int64{partCopying: 0, partGeneration: s.generation, partStage: stageUnused}, nil
 		})
 		if err != nil {
 			return fmt.Errorf("mark the copy at %s as complete: %w", db.where, err)

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/lockstep-tx/lockstep/chaos/netproxy"
 )
 
 func init() { quietFor = 0 }
@@ -58,6 +60,40 @@ func TestSplitKeepsEveryRowAndLeavesOneJournal(t *testing.T) {
 		succeed(t, splitUntil(t, -1, two, four))
 		mustHave(t, j, later...)
 	})
+}
+
+func TestSplitReplacesALostTargetUntilTheFirstStart(t *testing.T) {
+	onEachKind(t, func(t *testing.T, fresh func(int) []string) {
+		from, first, second := fresh(1), fresh(3), fresh(2)
+		old := openPaired(t, 7, from...)
+		fillTables(t, old, skewedRows(20))
+		want := contentOf(t, old)
+		wantFailure(t, splitUntil(t, 4, from, []string{first[0], second[0]}), "mark the copy")
+		succeed(t, splitUntil(t, -1, from, []string{first[1], second[0]}))
+		wantUnopened(t, "first start after a split requires every database", first[1], "postgres://"+closedAddress(t)+"/down")
+
+		last := []string{first[1], second[1]}
+		wantUnopened(t, "repeat lockstep journal split to fill it", last...)
+		wantFailure(t, splitUntil(t, 2, from, last), "repeat it")
+		wantUnopened(t, "incomplete copy", first[1], second[0])
+		succeed(t, splitUntil(t, -1, from, last))
+		wantUnopened(t, "different splits", first[0], second[0])
+		wantContent(t, openAll(t, last...), want)
+
+		wantUnopened(t, "different splits", first[1], second[0])
+		wantFailure(t, splitUntil(t, -1, from, []string{first[2], second[0]}), "already been split")
+		wantFailure(t, splitUntil(t, -1, from, []string{first[2], second[1]}), "has been used")
+		wantContent(t, openAll(t, last...), want)
+	})
+}
+
+// closedAddress returns the address of a proxy that refuses connections.
+func closedAddress(t *testing.T) string {
+	link, err := netproxy.Open(netproxy.Route{Name: "down", Listen: "127.0.0.1:0", To: "127.0.0.1:0"})
+	succeed(t, err)
+	t.Cleanup(func() { succeed(t, link.Close()) })
+	succeed(t, link.Cut(netproxy.Refuse))
+	return link.Addr()
 }
 
 func TestSplitRefusesACopyThatDiffers(t *testing.T) {

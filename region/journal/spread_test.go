@@ -202,7 +202,7 @@ func TestSpreadDatabasesMustBeTheOriginalList(t *testing.T) {
 		wantIdentity(t, openAll(t, a, foreign[1]), mixed)
 		replaced := openAll(t, a, empty)
 		succeed(t, replaced.InitIdentity(ctx, 10))
-		wantIdentity(t, replaced, Identity{Conflict: "journal database 1 is empty, and the others are in use", Remaining: 7})
+		wantIdentity(t, replaced, Identity{Conflict: "journal database 1 is empty, and the others are in use"})
 		succeed(t, replaced.PairIdentity(ctx, 10))
 		wantIdentity(t, openAll(t, a, b), mixed)
 	})

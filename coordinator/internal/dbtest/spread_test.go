@@ -36,6 +36,14 @@ func TestAJournalOnMySQLIsSplitOverTwoServers(t *testing.T) {
 	old.Kill()
 	wantText(t, split(1, "app"), "requires its owner")
 	wantText(t, split(0, "owner"), "the journal is split")
+	servers[0].sql("DROP DATABASE pay1", "CREATE DATABASE pay1")
+	wantText(t, split(0, "owner"), "the journal is split")
+	servers[0].sql("REVOKE DELETE ON pay1.* FROM app")
+	_, err := journal.OpenAll(t.Context(), urls("app"), nil)
+	if wantText(t, fmt.Sprint(err), "cannot delete from"); strings.Contains(fmt.Sprint(err), "unavailable") {
+		t.Errorf("a missing privilege counts as an outage: %v", err)
+	}
+	servers[0].sql("GRANT DELETE ON pay1.* TO app")
 
 	c := startCoordinatorWith(t, dir, "--journal-databases="+strings.Join(urls("app"), ","))
 	listed := run(t, 0, lockstep, "tx", "list", "--admin-addr", c.admin)
@@ -57,4 +65,18 @@ func TestAJournalOnMySQLIsSplitOverTwoServers(t *testing.T) {
 		return status == http.StatusServiceUnavailable && strings.Contains(text, "journal database 1")
 	})
 	c.commit(gid("new", 0), servers[1])
+
+	c.Kill()
+	for _, name := range []string{"pay2", "pay3"} {
+		servers[1].sql("CREATE DATABASE "+name, "GRANT ALL ON "+name+".* TO owner")
+	}
+	j, err = journal.OpenAll(t.Context(), []string{servers[1].url("owner") + "2", servers[1].url("owner") + "3"}, nil)
+	must(t, err)
+	replacement, err := j.FindReplacement(t.Context(), 7)
+	must(t, err)
+	must(t, errors.Join(replacement.Prepare(t.Context()), replacement.Complete(t.Context())))
+	id, err := j.Identity(t.Context())
+	if must(t, errors.Join(err, j.Close())); id.ID != replacement.ID() {
+		t.Errorf("the replacements have the identity %+v, want %d", id, replacement.ID())
+	}
 }

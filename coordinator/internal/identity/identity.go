@@ -46,6 +46,9 @@ type Stores struct {
 	WitnessedJournal int64
 	// Owns reports whether the region owns a slot. It is nil in a single-region deployment.
 	Owns func(n int) bool
+	// IsFailedOver asks the arbiter whether the region is out, and other regions have all of its slots and commits.
+	// Empty journal databases then need no consent. It is nil without --survive region.
+	IsFailedOver func(context.Context) (bool, error)
 }
 
 // state is the identity found in both stores.
@@ -73,9 +76,13 @@ func (s Stores) Bind(ctx context.Context, j *journal.Journal, log *slog.Logger) 
 		if err != nil {
 			return err
 		}
-		accepted, err := s.compare(found)
-		if err != nil {
-			return err
+		accepted, refusal := s.compare(found)
+		if refusal != nil {
+			if isReplaced, err := s.replacer().run(ctx, j, log); !isReplaced {
+				return errors.Join(refusal, err)
+			}
+			s.IsFailedOver = nil // A second refusal is final.
+			continue
 		}
 		if found.journal.Conflict != "" { // With a new ID, the replaced database is refused.
 			found.journal.ID = 1 + rand.Int64N(math.MaxInt64)
@@ -93,18 +100,28 @@ func (s Stores) Bind(ctx context.Context, j *journal.Journal, log *slog.Logger) 
 		if accepted != "" {
 			log.Warn("rebinding etcd and the journal", "mismatch", accepted)
 		}
-		value, err := json.Marshal(want)
-		if err != nil {
+		if err := s.put(ctx, want, found.revision); err == nil {
+			return j.PairIdentity(ctx, want.Journal)
+		} else if !errors.Is(err, errRace) {
 			return err
 		}
-		put, err := s.Etcd.Txn(ctx).If(clientv3.Compare(clientv3.ModRevision(key), "=", found.revision)).Then(clientv3.OpPut(key, string(value))).Commit()
-		if err != nil {
-			return fmt.Errorf("write the identity to etcd: %w", err)
-		}
-		if put.Succeeded {
-			return j.PairIdentity(ctx, want.Journal)
-		}
 	}
+}
+
+// put stores the identity unless it has changed since a revision.
+func (s Stores) put(ctx context.Context, o owner, revision int64) error {
+	value, err := json.Marshal(o)
+	if err != nil {
+		return err
+	}
+	put, err := s.Etcd.Txn(ctx).If(clientv3.Compare(clientv3.ModRevision(key), "=", revision)).Then(clientv3.OpPut(key, string(value))).Commit()
+	if err != nil {
+		return fmt.Errorf("write the identity to etcd: %w", err)
+	}
+	if !put.Succeeded {
+		return errRace
+	}
+	return nil
 }
 
 // read returns a consistent view of both stores, although another coordinator may be pairing them.
@@ -178,20 +195,12 @@ func (s Stores) compare(found state) (accepted string, err error) {
 	}
 	// The code names this mismatch, so a flag left in the configuration does not turn the check off.
 	code := fmt.Sprintf("%.4x", sha256.Sum256(fmt.Append(nil, mismatch, found.revision, cmp.Or(found.etcd.Journal, found.journal.ID))))
-	isLostWithEtcd := found.revision == 0 && found.etcd.Region == "" && hasOnlyLostDatabases(c, found.journal, s.WitnessedJournal)
-	if private || isLostWithEtcd || c.RebindStores == code {
+	if private || c.RebindStores == code {
 		return mismatch, nil
 	}
 	return "", fmt.Errorf("%s; no transaction was read or changed. Check --region, --regions-file, --journal-url and --etcd-endpoints. "+
 		"Deployments that share an etcd each need their own --etcd-prefix. If the change is intended, stop the region's other coordinators "+
 		"and start once with --rebind-stores=%s", mismatch, code)
-}
-
-// hasOnlyLostDatabases reports whether, under --survive region, some journal databases are empty and the others are the region's own.
-// Beside an empty etcd, that needs no consent: each slot then has an empty or an intact journal, and one database may be either.
-// Package witness admits that etcd only while the region owns none of its slots.
-func hasOnlyLostDatabases(c *config.Config, found journal.Identity, witnessed int64) bool {
-	return c.SurvivesRegion() && witnessed != 0 && found.Remaining == witnessed
 }
 
 // checkNewDatabases refuses to replace any of several journal databases while the region has slots. Receipts would not cover the
@@ -238,6 +247,12 @@ func readOwner(ctx context.Context, etcd clientv3.KV) (found shardOwner, _ error
 		err = json.Unmarshal(got.Kvs[0].Value, &found)
 	}
 	return found, err
+}
+
+// JournalOf returns the ID of the journal with which an etcd is paired.
+func JournalOf(ctx context.Context, etcd clientv3.KV) (int64, error) {
+	found, err := readOwner(ctx, etcd)
+	return found.Journal, err
 }
 
 // Deployment returns the ID of the deployment that a region's etcd has joined, or "".

@@ -1,9 +1,11 @@
 package identity
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"log/slog"
+	"math"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -112,54 +114,82 @@ func TestSpreadJournalsDatabaseIsReplacedOnlyWithConsentAndWithoutSlots(t *testi
 	must(t, bind("/new", true, ""))
 }
 
-func TestSpreadJournalsEmptyDatabaseNeedsNoConsentBesideAnEmptyEtcd(t *testing.T) {
+func TestEmptyJournalDatabasesNeedNoConsentAfterAFailover(t *testing.T) {
 	t.Parallel()
 	member, err := etcdstore.StartEmbedded(t.Context(), t.TempDir())
 	must(t, err)
 	t.Cleanup(func() { must(t, member.Close()) })
 	type start struct {
-		etcd, database, survive string
-		witnessed               int64
-		ownsSlots               bool
+		region, etcd, database string
+		witnessed              int64
+		// confirmations is how often the arbiter confirms the failover.
+		confirmations int
 	}
-	for _, clusters := range []int{1, 2} {
+	const always = math.MaxInt
+	for _, c := range []struct {
+		clusters, databases int
+		etcd                string
+	}{{1, 1, "/old"}, {1, 2, "/old"}, {2, 1, "/old"}, {2, 2, "/old"}, {1, 2, "/empty"}, {2, 2, "/empty"}} {
 		dir, log := "sqlite:"+t.TempDir(), slog.New(slog.DiscardHandler)
-		bind := func(s start) (int64, error) {
-			c := &config.Config{Region: "east", Survive: s.survive, JournalDatabases: []string{dir + "/first", dir + s.database}}
-			j, err := journal.OpenAll(t.Context(), c.JournalDatabases, nil)
-			must(t, err)
-			defer func() { must(t, j.Close()) }()
-			stores := Shards{Config: c, WitnessedJournal: s.witnessed, Owns: func(int) bool { return s.ownsSlots }}
-			for i := range clusters {
-				client := clientv3.NewCtxClient(t.Context())
-				client.KV = namespace.NewKV(member.Client(), fmt.Sprint(s.etcd, clusters, i))
+		etcd := func(name string, i int) clientv3.KV { return namespace.NewKV(member.Client(), fmt.Sprint(name, c, i)) }
+		bind := func(s start) (_ int64, err error) {
+			ctx, cfg := t.Context(), &config.Config{Region: s.region, JournalUrl: dir + s.database}
+			if c.databases > 1 {
+				cfg.JournalDatabases = []string{dir + "/first", dir + s.database}
+			}
+			j, err := journal.OpenAll(ctx, cfg.JournalAddresses(), nil)
+			if err != nil {
+				return 0, err
+			}
+			defer func() { err = errors.Join(err, j.Close()) }()
+			stores := Shards{Config: cfg, WitnessedJournal: s.witnessed, IsFailedOver: func(context.Context) (bool, error) {
+				s.confirmations--
+				return s.confirmations >= 0, nil
+			}}
+			for i := range c.clusters {
+				client := clientv3.NewCtxClient(ctx)
+				client.KV = etcd(s.etcd, i)
 				stores.Clusters = append(stores.Clusters, client)
 			}
-			if clusters > 1 {
-				return stores.Bind(t.Context(), j, log)
+			if c.clusters > 1 {
+				return stores.Bind(ctx, j, log)
 			}
-			refusal := Stores{Config: c, Etcd: stores.Clusters[0], WitnessedJournal: s.witnessed, Owns: stores.Owns}.Bind(t.Context(), j, log)
-			id, err := j.Identity(t.Context())
+			refusal := Stores{Config: cfg, Etcd: stores.Clusters[0], WitnessedJournal: s.witnessed, IsFailedOver: stores.IsFailedOver}.Bind(ctx, j, log)
+			id, err := j.Identity(ctx)
 			return id.ID, errors.Join(refusal, err)
 		}
-		id, err := bind(start{etcd: "/old", database: "/old"})
-		must(t, err)
-		for _, step := range []struct {
-			start
-			want string
-		}{
-			{start{"/old", "/new", "region", id, false}, "--rebind-stores="},
-			{start{"/new", "/new", "", id, false}, "--rebind-stores="},
-			{start{"/new", "/new", "region", id + 1, false}, "--rebind-stores="},
-			{start{"/new", "/new", "region", id, true}, "first fail the region over"},
-			{start{"/new", "/new", "region", id, false}, "<nil>"},
-			{start{"/old", "/old", "region", id, false}, "different journals"},
-			{start{"/third", "/old", "region", 0, false}, "different journals"},
-			{start{"/new", "/new", "region", id, true}, "<nil>"},
-		} {
-			if _, err := bind(step.start); !strings.Contains(fmt.Sprint(err), step.want) {
-				t.Errorf("%d clusters, %+v: %v", clusters, step, err)
+		refused := func(why string, s start) {
+			if _, err := bind(s); !strings.Contains(fmt.Sprint(err), "--rebind-stores=") {
+				t.Fatalf("%+v, %s: %v", c, why, err)
 			}
+		}
+		id, err := bind(start{"east", "/old", "/old", 0, 0})
+		must(t, err)
+		refused("no failover", start{"east", c.etcd, "/new", id, 0})
+		refused("another journal is witnessed", start{"east", c.etcd, "/new", id + 1, always})
+		refused("another region's etcd", start{"west", "/old", "/new", id, always})
+		_, err = etcd(c.etcd, 0).Put(t.Context(), etcdstore.Prefix+"member/east-1", "{}")
+		must(t, err)
+		refused("a coordinator runs", start{"east", c.etcd, "/new", id, 2})
+		_, err = etcd(c.etcd, 0).Delete(t.Context(), etcdstore.Prefix+"member/east-1")
+		must(t, err)
+		_, err = bind(start{"east", "/old", "/old", id, always}) // The refusals have changed nothing.
+		must(t, err)
+
+		refused("the region has rejoined meanwhile", start{"east", c.etcd, "/new", id, 1})
+		refused("another empty database has won", start{"east", c.etcd, "/other", id, always})
+		for _, database := range []string{"/new", "/newer"} { // The first replacement is resumed.
+			var together errgroup.Group
+			for range 4 {
+				together.Go(func() error {
+					_, err := bind(start{"east", c.etcd, database, id, always})
+					return err
+				})
+			}
+			must(t, together.Wait())
+			refused("the lost database returns", start{"east", c.etcd, "/old", id, always})
+			id, err = bind(start{"east", c.etcd, database, id, 0})
+			must(t, err)
 		}
 	}
 }

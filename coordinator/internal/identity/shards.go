@@ -16,6 +16,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/lockstep-tx/lockstep/coordinator/config"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/witness"
 	"github.com/lockstep-tx/lockstep/coordinator/store/etcdstore"
 	"github.com/lockstep-tx/lockstep/region/format"
 	"github.com/lockstep-tx/lockstep/region/journal"
@@ -39,6 +40,8 @@ type shardOwner struct {
 	Cluster  int    `json:"cluster"`
 	Clusters int    `json:"clusters"`
 	Nonce    string `json:"nonce"`
+	// IsReplacement means that the cluster was empty when it took a lost one's place without an operator's consent.
+	IsReplacement bool `json:"replacement,omitempty"`
 
 	revision int64 // 0 if the cluster has no identity
 }
@@ -62,13 +65,25 @@ type Shards struct {
 	Owns func(n int) bool
 	// WitnessedJournal is Stores.WitnessedJournal for this number of clusters.
 	WitnessedJournal int64
+	// IsFailedOver is Stores.IsFailedOver.
+	IsFailedOver func(context.Context) (bool, error)
 }
 
-// Verify checks that a cluster has position i and is paired with the journal.
+// Verify checks that a cluster has position i and is paired with the journal, and that the witnesses have admitted a replacement.
 func (s Shards) Verify(ctx context.Context, kv clientv3.KV, i int, journalID int64) error {
 	found, err := s.readCluster(ctx, kv, i)
 	if err == nil && found.owner != s.owner(journalID) {
 		err = fmt.Errorf("etcd cluster %d is empty or belongs to another journal, region or deployment", i)
+	}
+	if err != nil || !found.IsReplacement {
+		return err
+	}
+	if _, own, err := s.Config.Shards(); err != nil || i == own { // Its own coordinator serves nothing before the admission.
+		return err
+	}
+	isAdmitted, err := witness.HasAdmitted(ctx, kv)
+	if err == nil && !isAdmitted { // A list would omit the lost cluster's transactions.
+		err = fmt.Errorf("etcd cluster %d has lost its data, and awaits the failover of its slots and a coordinator", i)
 	}
 	return err
 }
@@ -97,14 +112,18 @@ func (s Shards) Bind(ctx context.Context, j *journal.Journal, log *slog.Logger) 
 			}
 			continue
 		}
-		accepted, err := s.compare(found, id)
-		if err != nil {
-			return 0, err
+		accepted, refusal := s.compare(found, id)
+		if refusal != nil {
+			if isReplaced, err := s.replacer().run(ctx, j, log); !isReplaced {
+				return 0, errors.Join(refusal, err)
+			}
+			s.IsFailedOver = nil // A second refusal is final.
+			continue
 		}
 		if accepted != "" {
 			log.Warn("rebinding the etcd clusters and the journal", "mismatch", accepted)
 		}
-		if err := s.pair(ctx, j, found, id, accepted != ""); err != nil && !errors.Is(err, errRace) {
+		if err := s.pair(ctx, j, found, accepted != ""); err != nil && !errors.Is(err, errRace) {
 			return 0, err
 		}
 	}
@@ -203,17 +222,11 @@ func (s Shards) compare(found []shardOwner, id journal.Identity) (accepted strin
 		return "", fmt.Errorf("%s; nothing was changed. Check --etcd-clusters and --journal-url. %w; see docs/scaling.md", mismatch, err)
 	}
 	code := fmt.Sprintf("%.4x", sha256.Sum256(fmt.Append(nil, mismatch, journalID, found)))
-	if s.Config.RebindStores == code || s.isLostWithEtcd(found, id) {
+	if s.Config.RebindStores == code {
 		return mismatch, nil
 	}
 	return "", fmt.Errorf("%s; no transaction was read or changed. Check --etcd-clusters, --region, --regions-file and --journal-url. "+
 		"If the change is intended, stop the region's other coordinators and start once with --rebind-stores=%s", mismatch, code)
-}
-
-// isLostWithEtcd reports whether hasOnlyLostDatabases holds, and no cluster has ever been paired.
-func (s Shards) isLostWithEtcd(found []shardOwner, id journal.Identity) bool {
-	isUsed := func(o shardOwner) bool { return o.revision != 0 && o.owner != s.owner(0) }
-	return hasOnlyLostDatabases(s.Config, id, s.WitnessedJournal) && !slices.ContainsFunc(found, isUsed)
 }
 
 func (s Shards) mismatch(found []shardOwner, journalID int64) string {
@@ -268,11 +281,10 @@ func idOf(found []shardOwner) int64 {
 var errRace = errors.New("another coordinator is pairing the stores")
 
 // pair runs the three steps. A rebind renews the nonces, so that the replaced stores no longer match the journal's ID.
-func (s Shards) pair(ctx context.Context, j *journal.Journal, found []shardOwner, old journal.Identity, rebind bool) error {
-	hasNewNonces := s.isLostWithEtcd(found, old) // Coordinators that start together must derive the same ID.
+func (s Shards) pair(ctx context.Context, j *journal.Journal, found []shardOwner, rebind bool) error {
 	for i, o := range found {
-		if o.revision == 0 || rebind && !hasNewNonces {
-			found[i] = shardOwner{s.owner(o.Journal), i, len(found), rand.Text(), o.revision}
+		if o.revision == 0 || rebind {
+			found[i] = shardOwner{s.owner(o.Journal), i, len(found), rand.Text(), false, o.revision}
 			if err := s.put(ctx, &found[i]); err != nil {
 				return err
 			}
@@ -338,12 +350,19 @@ func (s Shards) replaceOwn(ctx context.Context, found []shardOwner, journalID in
 	if err != nil || found[own].Journal == journalID {
 		return err
 	}
-	o := &found[own]
+	return s.join(ctx, own, &found[own], journalID)
+}
+
+// join pairs cluster i, which may be empty, with a journal that already has its ID.
+func (s Shards) join(ctx context.Context, i int, o *shardOwner, journalID int64) error {
 	if o.revision == 0 {
-		*o = shardOwner{s.owner(0), own, len(found), rand.Text(), 0}
+		*o = shardOwner{s.owner(0), i, len(s.Clusters), rand.Text(), true, 0}
 		if err := s.put(ctx, o); err != nil {
 			return err
 		}
+	}
+	if o.Journal != 0 { // The old journal's ID must no longer be the hash of the nonces, or it could pair them again.
+		o.Nonce = rand.Text()
 	}
 	return s.complete(ctx, o, journalID)
 }

@@ -40,6 +40,8 @@ type Guard struct {
 	// Location is where the etcd is now. With RefuseMoved, it must not have changed while a coordinator served.
 	Location    string
 	RefuseMoved bool
+	// Pairing is nil unless coordinators may replace the journal's databases without an operator.
+	Pairing Pairing
 
 	// seen is the highest turn number that this process has found in etcd.
 	seen atomic.Int64
@@ -47,6 +49,14 @@ type Guard struct {
 	committed atomic.Bool
 	// compared has the regions whose journals agreed with the stores. Only Admit and Keep use it.
 	compared map[string]bool
+}
+
+// Pairing watches the journal on which the coordinator started. Its methods return a *Refusal if the coordinator must start again.
+type Pairing interface {
+	// CheckEtcd refuses an etcd that has been paired with another journal. It runs after every claim.
+	CheckEtcd(ctx context.Context) error
+	// CheckJournal refuses a journal with an empty database that a new start would accept.
+	CheckJournal(ctx context.Context) error
 }
 
 func (g *Guard) slots() (first, last int) { return slot.ShardRange(g.Cluster, g.Clusters) }
@@ -128,6 +138,9 @@ func (g *Guard) Keep(ctx context.Context) error {
 		if err == nil && tick%idleTicks == 0 {
 			err = g.compareRegions(ctx)
 		}
+		if g.Pairing != nil && tick%idleTicks == 0 {
+			err = errors.Join(err, g.Pairing.CheckJournal(ctx))
+		}
 		if refusal, ok := errors.AsType[*Refusal](err); ok {
 			return refusal
 		}
@@ -181,6 +194,9 @@ func (g *Guard) checkEtcd(ctx context.Context) error {
 		return g.mark(ctx, "its etcd was emptied or restored from a backup while a coordinator ran on it")
 	}
 	g.seen.CompareAndSwap(seen, l.Current.Number)
+	if g.Pairing != nil {
+		return g.Pairing.CheckEtcd(ctx)
+	}
 	return nil
 }
 

@@ -136,7 +136,7 @@ func (g *Guard) bind(ctx context.Context, s *state, how standing) error {
 		return err
 	}
 	next := s.nextBinding()
-	next.Journal = journal.ID
+	next.Journal = cmp.Or(journal.ID, next.Journal) // A journal that was emptied under this process has no ID.
 	value, err := json.Marshal(next)
 	if err != nil {
 		return err
@@ -173,6 +173,12 @@ func journalOfCluster(ctx context.Context, a *arbiter.Arbiter, region string, cl
 		err = decode("the arbiter's row "+bindingTable+"/"+row.Key, row.Value, &b)
 	}
 	return b.Journal, err
+}
+
+// HasAdmitted reports whether an etcd has had a turn since it was last empty.
+func HasAdmitted(ctx context.Context, etcd clientv3.KV) (bool, error) {
+	l, _, err := readLocal(ctx, etcd)
+	return l.Current != turn{}, err
 }
 
 // idle reports whether the region neither owns nor is receiving any of the cluster's slots.
