@@ -27,9 +27,11 @@ const (
 	// partNonce tells a split's target, or a replacement, from any other database in its position.
 	partNonce = 9
 	// A split's targets have these.
-	partCopying    = 8
-	partGeneration = 11
-	partStage      = 12
+	partCopying = 8
+	// partSoleSuccessor is set in a source that was split before there were generations.
+	partSoleSuccessor = 10
+	partGeneration    = 11
+	partStage         = 12
 	// A split's source 0 has its targets' nonces from here on. See successorPart.
 	partSuccessors = 1000
 

@@ -113,6 +113,9 @@ func (s *split) readSources(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+		if parts[partSoleSuccessor] != 0 {
+			return errOtherSuccessor
+		}
 		found[i] = Identity{ID: parts[partID], Paired: parts[partPaired] != 0}
 		if i == 0 {
 			probed = parts[partProbe]

@@ -87,6 +87,21 @@ func TestSplitReplacesALostTargetUntilTheFirstStart(t *testing.T) {
 	})
 }
 
+func TestSplitKeepsAUsedTargetBesideARestoredOne(t *testing.T) {
+	onEachKind(t, func(t *testing.T, fresh func(int) []string) {
+		from, to := fresh(1), fresh(3)
+		fillTables(t, openPaired(t, 7, from...), skewedRows(20))
+		succeed(t, splitUntil(t, -1, from, to))
+		used := openAll(t, to...)
+		want := contentOf(t, used)
+		succeed(t, used.all[2].changeIdentity(t.Context(), replaceStored, func(map[int]int64) (map[int]int64, error) {
+			return map[int]int64{partStage: stageUnused}, nil
+		}))
+		wantFailure(t, splitUntil(t, -1, from, []string{to[0], fresh(1)[0], to[2]}), "has been used")
+		wantContent(t, openAll(t, to...), want)
+	})
+}
+
 // closedAddress returns the address of a proxy that refuses connections.
 func closedAddress(t *testing.T) string {
 	link, err := netproxy.Open(netproxy.Route{Name: "down", Listen: "127.0.0.1:0", To: "127.0.0.1:0"})

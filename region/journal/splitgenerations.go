@@ -20,7 +20,31 @@ const (
 	stageOpening = 2
 )
 
-var errTargetChanged = errors.New("the database was emptied, or another run of lockstep journal split has changed it")
+var (
+	errTargetChanged = errors.New("the database was emptied, or another run of lockstep journal split has changed it")
+	errSuccessorUsed = errors.New("the new journal has been used, so the old one may lack rows; replace the lost database as in docs/scaling.md")
+)
+
+func isInUse(parts map[int]int64) bool {
+	return parts[partCopying] == 0 && parts[partStage] == stageInUse
+}
+
+// requireUnusedSuccessor reads every remaining target, because one that was restored from a backup looks unused.
+func (s *split) requireUnusedSuccessor(ctx context.Context) error {
+	for i, db := range s.targets {
+		if !slices.Contains(s.successor, s.nonces[i]) {
+			continue
+		}
+		parts, err := db.identityParts(ctx, db.read, "lockstep_offset")
+		if err != nil {
+			return err
+		}
+		if isInUse(parts) {
+			return errSuccessorUsed
+		}
+	}
+	return nil
+}
 
 // successorPart is where source 0 records a target's nonce. Generations count from 1.
 func successorPart(generation int64, position int) int {
@@ -40,6 +64,9 @@ func lastSuccessor(parts map[int]int64) (generation int64, nonces []int64) {
 
 // revokeSuccessor makes the remaining targets incomplete copies again. It begins with the last, which a start reaches last.
 func (s *split) revokeSuccessor(ctx context.Context) error {
+	if err := s.requireUnusedSuccessor(ctx); err != nil {
+		return err
+	}
 	isRevoked := len(s.successor) == 0
 	for i, db := range slices.Backward(s.targets) {
 		if !slices.Contains(s.successor, s.nonces[i]) {
@@ -51,7 +78,7 @@ func (s *split) revokeSuccessor(ctx context.Context) error {
 			case stored[partNonce] != s.nonces[i], generation > s.generation, generation == s.generation && isReleased:
 				return nil, errTargetChanged
 			case !isRevoked && isReleased && stored[partStage] != stageUnused:
-				return nil, errors.New("the new journal has been used, so the old one may lack rows; replace the lost database as in docs/scaling.md")
+				return nil, errSuccessorUsed
 			}
 			return map[int]int64{partCopying: 1, partGeneration: s.generation}, nil
 		})
@@ -104,7 +131,7 @@ func (j *Journal) startAfterSplit(ctx context.Context) error {
 	}
 	last := found[len(found)-1]
 	switch {
-	case empty != nil && last[partStage] == stageUnused:
+	case empty != nil && last[partStage] == stageUnused && !slices.ContainsFunc(found, isInUse):
 		return fmt.Errorf("%s is empty; check its address, or repeat lockstep journal split to fill it", empty.title())
 	case empty != nil:
 		return nil // It may have been used. Identity reports the conflict.
