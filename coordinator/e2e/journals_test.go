@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -246,8 +247,9 @@ func TestARegionWithTwoOfEachStoreRejoins(t *testing.T) {
 	awaitFailover := func() {
 		s.await("west has all slots", func(_ survival.Roster, owners *slot.Map) bool { return activeSlots(owners)["west"] == slot.Count })
 	}
+	kept := d.keepFewSlotsInEast()
 	wantRejoined := func(name string) {
-		s.awaitProtected()
+		s.awaitProtectedWith(func(region string) int { return map[string]int{"east": kept, "west": slot.Count - kept}[region] })
 		d.transfer("east", name, 0)
 		d.transfer("east", name, 1)
 		l.exact(l.ok, d.more, time.Minute)
@@ -296,4 +298,21 @@ func TestARegionWithTwoOfEachStoreRejoins(t *testing.T) {
 	s.forgetFailovers("east")
 	copyDatabase(t, server, newPostgresDatabase(t), d.journals()[0])
 	wantRejoined("an-empty-journal-database")
+}
+
+// keepFewSlotsInEast leaves east the slots of its accounts, so that a failback is short. The chaos scenario O3-spread moves all slots.
+func (d *shardedDeployment) keepFewSlotsInEast() (kept int) {
+	d.t.Helper()
+	accounts := slices.Concat(d.eastIn(0), d.eastIn(1))
+	var others []string
+	for n := 0; n < slot.Count; n += 2 {
+		if !slices.ContainsFunc(accounts, func(id string) bool { return slot.Of(id) == n }) {
+			others = append(others, strconv.Itoa(n))
+		}
+	}
+	handover := d.tool("handover", "--from", "east", "--to", "west", "--slots", strings.Join(others, ","), "--pause", "0s")
+	if code := handover.ended(3 * time.Minute); code != 0 {
+		d.t.Fatalf("exit %d:\n%s", code, handover.text())
+	}
+	return slot.Count/2 - len(others)
 }

@@ -92,10 +92,15 @@ func activeSlots(owners *slot.Map) map[string]int {
 
 func (s survivor) awaitProtected() {
 	s.t.Helper()
+	s.awaitProtectedWith(func(string) int { return slot.Count / 2 })
+}
+
+func (s survivor) awaitProtectedWith(slotsOf func(region string) int) {
+	s.t.Helper()
 	s.await("both regions are current and have their slots", func(r survival.Roster, owners *slot.Map) bool {
 		active := activeSlots(owners)
 		return !slices.ContainsFunc(s.names, func(name string) bool {
-			return r.Regions[name].State != survival.Current || r.Regions[name].Displaced || active[name] != slot.Count/2
+			return r.Regions[name].State != survival.Current || r.Regions[name].Displaced || active[name] != slotsOf(name)
 		})
 	})
 	s.awaitOutput("region status", true, "survives a region: yes")

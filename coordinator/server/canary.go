@@ -34,7 +34,9 @@ func (s *Server) mountMoves(mux *http.ServeMux) {
 		}
 		checks, err := s.awaitSeals(r.Context(), in.Seals)
 		if err != nil {
-			s.log.Warn("could not compare the journal with the seals", "slots", len(in.Seals), "err", err)
+			if r.Context().Err() == nil { // A caller that has stopped waiting is no fault of the journal.
+				s.log.Warn("could not compare the journal with the seals", "slots", len(in.Seals), "err", err)
+			}
 			http.Error(w, err.Error(), http.StatusServiceUnavailable)
 			return
 		}
