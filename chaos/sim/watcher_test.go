@@ -54,6 +54,7 @@ func (c *watcher) publish() {
 	r := survival.Report{Region: c.site.name, Member: c.name, Beat: c.report.Beat + 1, Peers: 2, Wants: !d.suffers(nil, flagOff)}
 	if d.suffers(c.site, storeDown) {
 		r.FailingStore = "the journal"
+		r.LacksService = true
 	}
 	if d.suffers(c.site, serviceDown) {
 		r.FailingService = "the ledger"

@@ -295,6 +295,10 @@ func TestARegionWithTwoOfEachStoreRejoins(t *testing.T) {
 	t.Log("a journal database returns empty while east's coordinators run")
 	d.setReachable(d.journals()[0], false)
 	awaitFailover()
+	time.Sleep(8 * time.Second) // A recovery would have begun by now.
+	if roster, _, err := s.arb.Roster(t.Context()); err != nil || !roster.Regions["east"].Covered {
+		t.Fatalf("east has lost its cover while its database is down: %+v, %v", roster, err)
+	}
 	s.forgetFailovers("east")
 	copyDatabase(t, server, newPostgresDatabase(t), d.journals()[0])
 	wantRejoined("an-empty-journal-database")

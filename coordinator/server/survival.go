@@ -104,7 +104,9 @@ func (s *Server) probeForReport(ctx context.Context, phase survival.Phase) (repo
 	probes.Wait()
 	report.Draining = s.stopping.Load()
 	report.Stalled = s.regions.takeover.Stalled()
-	report.FailingStore = control.FailingStore(s.failing())
+	failing := s.failing()
+	report.FailingStore = control.FailingStore(failing)
+	report.LacksService = report.LacksService || s.lacksStore(failing)
 	if report.FailingStore != "" { // The journal may come back from a backup.
 		s.regions.hasRemoved.Store(false)
 	} else if phase == survival.On && !s.regions.hasRemoved.Load() {
@@ -138,6 +140,12 @@ func (s *Server) probeForReport(ctx context.Context, phase survival.Phase) (repo
 		}
 	}
 	return report
+}
+
+// lacksStore reports whether this coordinator's etcd or a journal database takes no writes, which no recovery repairs.
+// Another etcd cluster does not count, because its coordinator may be waiting for the recovery.
+func (s *Server) lacksStore(failing map[string]string) bool {
+	return slices.ContainsFunc(s.monitors, func(m monitor) bool { return m.Name != string(health.Kafka) && failing[m.Name] != "" })
 }
 
 // failingService returns survival.Report.FailingService and LacksService.

@@ -28,7 +28,7 @@ type Report struct {
 	// FailingStore names its etcd or journal, and FailingService a replicated participant, if that commits nothing.
 	FailingStore   string `json:"failing_store,omitempty"`
 	FailingService string `json:"failing_service,omitempty"`
-	// LacksService means that a failing participant has no fault that a recovery could repair.
+	// LacksService means that a failing participant or store has no fault that a recovery could repair.
 	LacksService bool `json:"lacks_service,omitempty"`
 	// Unreachable lists the regions whose coordinators do not answer this one.
 	Unreachable []string `json:"unreachable,omitempty"`
