@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"slices"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
@@ -113,7 +114,11 @@ func (s *Server) addJournalDamage(status *RegionStatus) {
 		return
 	}
 	if len(damage.lost) > 0 {
-		status.Failing["journal rows"] = fmt.Sprintf("%d slots have lost finished transactions; run lockstep region recover %s", len(damage.lost), s.cfg.Region)
+		remedy := "run lockstep region recover " + s.cfg.Region
+		if slices.Contains(s.regions.notCurrent(), s.cfg.Region) {
+			remedy = "the rejoin restores them"
+		}
+		status.Failing["journal rows"] = fmt.Sprintf("%d slots have lost finished transactions; %s", len(damage.lost), remedy)
 	}
 	broken := map[int]string{}
 	for n, seq := range damage.gaps {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"strings"
 	"sync"
 	"time"
 
@@ -63,7 +64,8 @@ func (j *database) title() string {
 }
 
 func (j *database) markDown(cause error) {
-	j.gate.close(engine.ShardError(fmt.Sprintf("%s is unavailable: %v", j.title(), cause)))
+	oneLine := strings.Join(strings.Fields(cause.Error()), " ")
+	j.gate.close(engine.ShardError(fmt.Sprintf("%s is unavailable: %s", j.title(), oneLine)))
 }
 
 // CheckSlot returns an error while slot n is in one of several databases, and that one is down. It does not block.

@@ -108,7 +108,7 @@ func (j *database) checkPosition(parts map[int]int64) error {
 
 func (j *database) errWhole() error {
 	return fmt.Errorf("%s has a whole journal, so it cannot be one of several databases; nothing was changed in it. "+
-		"Copy it to empty databases with lockstep journal split; see docs/scaling.md", j.where)
+		"Check the address. A journal is spread by copying it to empty databases with lockstep journal split; see docs/scaling.md", j.where)
 }
 
 // The values of writeIdentity's onConflict.

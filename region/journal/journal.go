@@ -18,6 +18,7 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"log/slog"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -252,7 +253,7 @@ func (j *database) retry(ctx context.Context, work func(attempt int) error) erro
 			return fmt.Errorf("%w (%w)", context.Cause(ctx), err)
 		}
 		if table := tableWithTakenID(err); table != "" && attempt < attemptsMax-1 {
-			if unrepaired := j.advanceSequence(ctx, table); unrepaired != nil {
+			if unrepaired := j.advanceSequence(ctx, table, slog.LevelWarn); unrepaired != nil {
 				return errors.Join(err, unrepaired)
 			}
 			continue

@@ -87,8 +87,12 @@ func parseCursor(cursor string, databases int) (below []int64, _ error) {
 	positions := strings.Split(cursor, cursorSeparator)
 	for _, position := range positions {
 		id, err := strconv.ParseInt(position, 10, 64)
-		if err != nil || id < 0 || len(positions) != databases {
+		if err != nil || id < 0 {
 			return nil, &txn.Error{Code: txn.CodeInvalid, Text: fmt.Sprintf("position %.200q is none that a listing gave", cursor)}
+		}
+		if len(positions) != databases {
+			const text = "position %.200q is none that a listing gave for this number of journal databases; restart the listing"
+			return nil, &txn.Error{Code: txn.CodeInvalid, Text: fmt.Sprintf(text, cursor)}
 		}
 		below = append(below, id)
 	}

@@ -5,6 +5,7 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"log/slog"
 	"math/rand/v2"
 	"slices"
 	"time"
@@ -46,7 +47,7 @@ func Split(ctx context.Context, from, to []string, report func(string)) (err err
 	s := &split{sources: sources.all, targets: targets.all, report: report}
 	for _, step := range []func(context.Context) error{s.readSources, s.checkSlots, s.claimTargets} {
 		if err := step(ctx); err != nil {
-			return fmt.Errorf("%w; the old journal was not changed", err)
+			return fmt.Errorf("%w; the old journal was not changed by this run", err)
 		}
 	}
 	steps := []func(context.Context) error{s.retireSources, s.copyTables, s.recordSuccessor, s.releaseTargets}
@@ -239,7 +240,7 @@ func (s *split) copyTables(ctx context.Context) error {
 			}
 			total += rows
 		}
-		if err := target.AdvanceSequences(ctx); err != nil {
+		if err := target.advanceSequences(ctx, slog.LevelDebug); err != nil {
 			return err
 		}
 		s.report(fmt.Sprintf("copied and compared %d rows of %s", total, target.title()))

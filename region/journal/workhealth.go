@@ -74,7 +74,7 @@ func tableWithTakenID(err error) string {
 const sequenceMargin = 100_000
 
 // advanceSequence moves a table's sequence past its highest id, if it is behind.
-func (j *database) advanceSequence(ctx context.Context, table string) error {
+func (j *database) advanceSequence(ctx context.Context, table string, level slog.Level) error {
 	sequence := "pg_get_serial_sequence('" + table + "', 'id')"
 	statement := fmt.Sprintf("SELECT setval(%[1]s, highest + %[2]d) FROM (SELECT max(id) AS highest FROM %[3]s) t WHERE highest > coalesce(pg_sequence_last_value(%[1]s), 0)",
 		sequence, sequenceMargin, table)
@@ -84,7 +84,7 @@ func (j *database) advanceSequence(ctx context.Context, table string) error {
 	}
 	advanced, err := result.RowsAffected()
 	if advanced > 0 {
-		slog.Warn("an id sequence of the journal was behind its table, and was advanced", "table", table)
+		slog.Log(ctx, level, "an id sequence of the journal was behind its table, and was advanced", "table", table)
 	}
 	return err
 }
@@ -92,11 +92,15 @@ func (j *database) advanceSequence(ctx context.Context, table string) error {
 // AdvanceSequences repairs the sequences that are behind their tables. New rows would otherwise get the ids of trimmed ones, and be listed as old.
 // It does nothing without the privilege for that.
 func (j *database) AdvanceSequences(ctx context.Context) error {
+	return j.advanceSequences(ctx, slog.LevelWarn)
+}
+
+func (j *database) advanceSequences(ctx context.Context, level slog.Level) error {
 	if j.d != postgresDialect {
 		return nil
 	}
 	for _, table := range tablesWithSequence {
-		if err := j.advanceSequence(ctx, table); err != nil && !j.d.noRight(err) {
+		if err := j.advanceSequence(ctx, table, level); err != nil && !j.d.noRight(err) {
 			return err
 		}
 	}

@@ -151,6 +151,9 @@ func (c *restoreRegionCmd) nextSteps(cfg *config.Config, mode backup.Mode, newRe
 		return "restored as a replica. Start Kafka and the participants, but no coordinator until the region is added",
 			"lockstep region add " + cfg.Region + " --seeded --endpoint PARTICIPANT=URL " + here
 	}
+	if cfg.SurvivesRegion() {
+		return "restored. Start Kafka, the participants and the coordinators. While another region is current, this one rejoins automatically", "lockstep region status " + here
+	}
 	return "restored. Start Kafka, the participants and the coordinators, then recover the region",
 		"lockstep region recover " + cfg.Region + " --disks-lost --confirm-region " + cfg.Region + " --reason TICKET " + here
 }

@@ -81,7 +81,7 @@ func (t target) in(region string) *target {
 
 // doInContext tries the coordinators in turn. It repeats a change only if the previous coordinator could not be dialled.
 func (t *target) doInContext(e *env, method, path string, q url.Values, body, out any) error {
-	failures := []error{fmt.Errorf("no coordinator in %s answers", t.Context)}
+	failures := []error{fmt.Errorf("no coordinator in %s could serve the request", t.Context)}
 	for _, region := range t.file.Names() {
 		if t.Region != "" && t.Region != region {
 			continue

@@ -81,6 +81,12 @@ func (s *Survival) withdrawManualSteps(l *issueList) {
 				if !issue.Critical { // Otherwise its stores are refused while it still has slots.
 					issue.Effect = s.nextStepOf(issue.Action.Region)
 				}
+			case VerifyRegions:
+				isLostRows := issue.Part.Kind == health.Journal && issue.Part.Name == "rows"
+				if !isLostRows || !s.roster.IsOut(issue.Part.Region) {
+					continue
+				}
+				issue.Effect = s.nextStepOf(issue.Part.Region)
 			case WatchRegion, ListInDoubt:
 				issue.Effect = "While another region is current, the coordinators fail over, recover and fail back automatically."
 			default:

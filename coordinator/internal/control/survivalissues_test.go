@@ -33,6 +33,10 @@ func TestStatusLeadsWithWhatSurvivalNeeds(t *testing.T) {
 			westFails(s)
 			s.Regions[0].Components = []health.Component{{Kind: health.Participant}}
 		}, "bring west back", Action{Kind: CheckRegion, Region: "west"}},
+		"lost rows in a region that is out": {survival.Member{State: survival.Out}, func(s *Status) {
+			s.Survival.roster.Phase = survival.On
+			s.Regions[0].Status.Failing = map[string]string{"journal rows": "256 slots have lost finished transactions"}
+		}, "recovers it automatically", Action{Kind: ShowStatus}},
 		"no majority": {current, func(s *Status) {
 			s.Arbiter[0] = health.Observed(health.Arbiter, "", "", errors.New("no leader"))
 			s.addSurvivalWithoutArbiter()
