@@ -16,7 +16,7 @@ func TestRecoveryBoundsItsRequestsToAParticipant(t *testing.T) {
 		if r.Method != http.MethodPost {
 			return
 		}
-		if n := running.Add(1); n > adoptionsAtOnce {
+		if n := running.Add(1); n > demotionsAtOnce {
 			t.Errorf("%d concurrent requests", n)
 		}
 		time.Sleep(20 * time.Millisecond)

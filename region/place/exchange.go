@@ -22,6 +22,9 @@ const movingTimeout = 5 * time.Minute
 // quickTimeout is what a client without a timeout of its own gives a participant that says nothing.
 const quickTimeout = 10 * time.Second
 
+// demotionsAtOnce is low, because no payment waits for a demotion. More would take the connections of the participant's calls.
+const demotionsAtOnce = 2
+
 var errSilent = errors.New("it does not begin to answer")
 
 // move has a participant release or adopt accounts, within movingTimeout. One that hangs would hold the others up for as long: it is
@@ -32,7 +35,11 @@ func (p *Place) move(ctx context.Context, endpoint, path string, body []byte) er
 		return err
 	}
 	// Each request occupies a database connection, and a returning region recovers hundreds of slots at once.
-	entry, _ := p.moving.LoadOrStore(endpoint, make(chan struct{}, adoptionsAtOnce))
+	queue, atOnce := endpoint, adoptionsAtOnce
+	if path == protocol.Homes {
+		queue, atOnce = endpoint+path, demotionsAtOnce
+	}
+	entry, _ := p.moving.LoadOrStore(queue, make(chan struct{}, atOnce))
 	select {
 	case entry.(chan struct{}) <- struct{}{}:
 		defer func() { <-entry.(chan struct{}) }()
