@@ -317,7 +317,7 @@ func (v *View) rejoin(h *Health) Action {
 // rebuild recovers a region that answers but is not healthy, as when its stores are refused. The region stays out.
 // This may never succeed, so it is the last step. A region keeps its cover while the recovery could only wait for a server.
 func (v *View) rebuild(h *Health) Action {
-	keepsCover := v.Roster.Regions[h.Name].Covered && h.all(func(r Report) bool { return r.LacksService })
+	keepsCover := v.Roster.Regions[h.Name].Covered && slices.ContainsFunc(h.Reports, func(r Report) bool { return r.LacksService })
 	if h.Healthy == 0 && !keepsCover && v.mayRecover(h) {
 		return Action{Kind: Recover, Region: h.Name, Why: "it answers again"}
 	}

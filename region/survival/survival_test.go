@@ -86,6 +86,10 @@ func TestDecide(t *testing.T) {
 		{"a recovery ends the cover", changes{is("west", Member{Covered: true}), taken}, west(Record, Member{})},
 		{"the cover lasts while a participant is down", changes{is("west", Member{Covered: true}), taken,
 			func(v *View) { v.Regions[1].Healthy, v.Regions[1].Reports[0].LacksService = 0, true }}, Action{}},
+		{"the cover lasts while one etcd cluster is down", changes{is("west", Member{Covered: true}), taken, func(v *View) {
+			v.Regions[1].Healthy = 0
+			v.Regions[1].Reports = []Report{{FailingStore: "etcd cluster 1"}, {FailingStore: "etcd", LacksService: true}}
+		}}, Action{}},
 		{"over the budget", changes{is("west", Member{Covered: true}), taken, func(v *View) { v.OverBudget = true }}, west(Record, Member{Trimmed: true})},
 		{"outcomes would expire", changes{is("west", Member{LeftMillis: 1}), taken, func(v *View) { v.KeepFor, v.NowMillis = time.Second, 2000 }},
 			west(Record, Member{Trimmed: true, LeftMillis: 1})},
