@@ -152,7 +152,7 @@ func (c *restoreRegionCmd) nextSteps(cfg *config.Config, mode backup.Mode, newRe
 			"lockstep region add " + cfg.Region + " --seeded --endpoint PARTICIPANT=URL " + here
 	}
 	if cfg.SurvivesRegion() {
-		return "restored. Start Kafka, the participants and the coordinators. While another region is current, this one rejoins automatically", "lockstep region status " + here
+		return "restored. Start Kafka, the participants and the coordinators. The region rejoins by itself after an automatic failover; after a manual one, run lockstep region recover", "lockstep region status " + here
 	}
 	return "restored. Start Kafka, the participants and the coordinators, then recover the region",
 		"lockstep region recover " + cfg.Region + " --disks-lost --confirm-region " + cfg.Region + " --reason TICKET " + here
