@@ -48,6 +48,9 @@ var ErrRefused = errors.New("the replica cannot take over")
 // AdoptionRefused starts the cause of a block that an adoption has stored.
 const AdoptionRefused = "its adoption was refused: "
 
+// HomeWasBlocked is the cause of a replica's block that only mirrors its home's. It says nothing against the replica's rows.
+const HomeWasBlocked = AdoptionRefused + "its home had blocked it when a region rejoined"
+
 // Selection names what a request is about.
 type Selection struct {
 	// Source is the region that the branches come from.

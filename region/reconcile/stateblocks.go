@@ -19,10 +19,11 @@ import (
 // This file reports blocked accounts, and completes an adoption that was refused.
 
 // refused reports whether a region has blocked an account because it could not adopt it.
+// A mirrored block counts only at a home, where it may hide a later refusal.
 func (s *stateScan) refused(region, id string) bool {
 	for _, block := range s.audits[region].Blocks {
 		if block.Account == id && block.Gid == "" {
-			return true
+			return block.Cause != history.HomeWasBlocked || s.Owners[slot.Of(id)].Region == region
 		}
 	}
 	return false

@@ -3,6 +3,7 @@ package control
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
 	"slices"
@@ -13,12 +14,12 @@ import (
 	"github.com/lockstep-tx/lockstep/region/place"
 	"github.com/lockstep-tx/lockstep/region/protocol"
 	"github.com/lockstep-tx/lockstep/region/reconcile"
+	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
 // This file lets an unattended rejoin pass the accounts that a handover has blocked. None of them becomes spendable, because:
 //  1. The rejoin leaves the block and the findings as they are, and the slot cannot be handed over.
-//  2. The account's replica in the rejoining region is blocked first, because a damaged home proves nothing about it.
-//     A failover leaves that block in place.
+//  2. The account's replicas are blocked first, because a damaged home proves nothing about them. A failover leaves those blocks in place.
 //  3. A finding passes only in a region that has blocked its account.
 
 // passedAccounts has the blocks that do not stop a task.
@@ -43,29 +44,44 @@ func (s Accounts) passed(ctx context.Context) (all passedAccounts, _ error) {
 	return all, nil
 }
 
-// blockReplicas returns passed with the blocks that it has stored in a region.
-func (s Accounts) blockReplicas(ctx context.Context, passed passedAccounts, region string) (passedAccounts, error) {
+// blockReplicas mirrors the homes' blocks in the other regions, and returns passed with the new blocks.
+func (s Accounts) blockReplicas(ctx context.Context, passed passedAccounts) (passedAccounts, error) {
 	if len(passed) == 0 {
 		return nil, nil
 	}
+	owners, ownersErr := s.owners(ctx)
 	databases, err := s.databases(ctx)
-	if err != nil {
+	if err := errors.Join(ownersErr, err); err != nil {
 		return nil, err
 	}
-	for _, database := range databases {
-		for _, block := range passed {
-			block.Cause = history.AdoptionRefused + "it was blocked in " + block.Region + " when this region rejoined"
-			block.Region = region
-			if block.Participant != database.Name || database.Endpoints[region] == "" || passed.hasAccount(block) {
+	for _, block := range passed.missingMirrors(owners, s.File.Names()) {
+		for _, database := range databases {
+			if database.Name != block.Participant || database.Endpoints[block.Region] == "" {
 				continue
 			}
-			if err := s.storeBlock(ctx, database.Endpoints[region], block); err != nil {
-				return nil, fmt.Errorf("block account %q of %s in %s: %w", block.Account, block.Participant, region, err)
+			if err := s.storeBlock(ctx, database.Endpoints[block.Region], block); err != nil {
+				return nil, fmt.Errorf("block account %q of %s in %s: %w", block.Account, block.Participant, block.Region, err)
 			}
 			passed = append(passed, block)
 		}
 	}
 	return passed, nil
+}
+
+// missingMirrors ignores a replica's block, which is no reason to stop a home.
+func (all passedAccounts) missingMirrors(owners *slot.Map, regions []string) (missing passedAccounts) {
+	for _, block := range all {
+		if owners[slot.Of(block.Account)].Region != block.Region {
+			continue
+		}
+		block.Cause = history.HomeWasBlocked
+		for _, region := range regions {
+			if block.Region = region; !all.hasAccount(block) {
+				missing = append(missing, block)
+			}
+		}
+	}
+	return missing
 }
 
 func (s Accounts) storeBlock(ctx context.Context, endpoint string, block place.AccountProblem) error {

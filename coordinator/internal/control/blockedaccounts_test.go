@@ -6,6 +6,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
 	"github.com/lockstep-tx/lockstep/region/place"
 	"github.com/lockstep-tx/lockstep/region/reconcile"
+	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
 func TestABlockExcusesOnlyItsOwnAccount(t *testing.T) {
@@ -33,5 +34,19 @@ func TestABlockExcusesOnlyItsOwnAccount(t *testing.T) {
 		if got := passed.stall(&adminclient.RegionStatus{ApplyStuck: "stalled", Incomplete: failing[:count]}); got != want {
 			t.Errorf("with %d failing accounts, the stall is %q", count, got)
 		}
+	}
+}
+
+func TestOnlyAHomesBlockIsMirrored(t *testing.T) {
+	var owners slot.Map
+	owners[slot.Of("ann")].Region = "west"
+	owners[slot.Of("bob")].Region = "east"
+	passed := passedAccounts{{Region: "west", Account: "ann"}, {Region: "west", Account: "bob"}}
+	var got string
+	for _, block := range passed.missingMirrors(&owners, []string{"east", "north", "west"}) {
+		got += block.Account + " in " + block.Region + "; "
+	}
+	if got != "ann in east; ann in north; " {
+		t.Errorf("the new blocks are %s", got)
 	}
 }

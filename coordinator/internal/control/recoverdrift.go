@@ -38,7 +38,7 @@ func (r *RecoveryRun) compare(ctx context.Context) error {
 			return err
 		}
 		if round == compareRounds || len(repairable(unresolved, r.req.Region)) == 0 { // A repair is better than a block.
-			if passed, err = r.s.accounts.blockReplicas(ctx, passed, r.req.Region); err != nil {
+			if passed, err = r.s.accounts.blockReplicas(ctx, passed); err != nil {
 				return err
 			}
 			unresolved = slices.DeleteFunc(unresolved, passed.covers)
