@@ -3,11 +3,11 @@ package journal
 import (
 	"context"
 	"database/sql"
+	"net"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
-
-	"github.com/lockstep-tx/lockstep/chaos/netproxy"
 )
 
 func init() { quietFor = 0 }
@@ -102,13 +102,23 @@ func TestSplitKeepsAUsedTargetBesideARestoredOne(t *testing.T) {
 	})
 }
 
-// closedAddress returns the address of a proxy that refuses connections.
+// closedAddress returns the address of a listener that closes every connection.
 func closedAddress(t *testing.T) string {
-	link, err := netproxy.Open(netproxy.Route{Name: "down", Listen: "127.0.0.1:0", To: "127.0.0.1:0"})
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	succeed(t, err)
-	t.Cleanup(func() { succeed(t, link.Close()) })
-	succeed(t, link.Cut(netproxy.Refuse))
-	return link.Addr()
+	var accepting sync.WaitGroup
+	accepting.Go(func() {
+		for conn, err := listener.Accept(); err == nil; conn, err = listener.Accept() {
+			if err := conn.Close(); err != nil {
+				t.Error(err)
+			}
+		}
+	})
+	t.Cleanup(func() {
+		succeed(t, listener.Close())
+		accepting.Wait()
+	})
+	return listener.Addr().String()
 }
 
 func TestSplitRefusesACopyThatDiffers(t *testing.T) {
