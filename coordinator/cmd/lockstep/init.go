@@ -11,13 +11,14 @@ type initCmd struct {
 	Dir        string   `arg:"" default:"." help:"Directory for the files. No file is overwritten."`
 	Admin      string   `help:"Name in the admin's certificate and token." default:"admin"`
 	Operator   []string `help:"Also create a certificate with the operator role." placeholder:"NAME"`
+	Viewer     []string `help:"Also create a certificate with the viewer role." placeholder:"NAME"`
 	PortOffset int      `help:"Add this to every port." placeholder:"N"`
 	Survive    string   `help:"With the value region, the coordinators fail a region over and back by themselves. Adds two arbiter members and haproxy.cfg." enum:",region" default:"" placeholder:"region"`
 }
 
 // Run writes the files and prints the commands that start the deployment.
 func (c *initCmd) Run(e *env) error {
-	o := evaluation.Options{Dir: c.Dir, Admin: c.Admin, Operators: c.Operator, PortOffset: c.PortOffset, Survive: c.Survive != ""}
+	o := evaluation.Options{Dir: c.Dir, Admin: c.Admin, Operators: c.Operator, Viewers: c.Viewer, PortOffset: c.PortOffset, Survive: c.Survive != ""}
 	if err := o.Check(); err != nil {
 		return usageError{err}
 	}

@@ -18,7 +18,7 @@ import (
 	"text/template"
 
 	"github.com/lockstep-tx/lockstep/coordinator/auth"
-	"github.com/lockstep-tx/lockstep/coordinator/internal/encryption"
+	"github.com/lockstep-tx/lockstep/internal/encryption"
 )
 
 //go:embed config.tmpl
@@ -32,9 +32,10 @@ var (
 // Options describe the deployment.
 type Options struct {
 	Dir string
-	// Admin and Operators name the people who get a certificate.
+	// Admin, Operators and Viewers name the people who get a certificate.
 	Admin     string
 	Operators []string
+	Viewers   []string
 	// PortOffset is added to every default port.
 	PortOffset int
 	// Survive sets up --survive region, with three members of the arbiter and a load balancer.
@@ -49,7 +50,7 @@ func (o Options) Check() error {
 	if o.PortOffset < -35000 || o.PortOffset > 27000 {
 		return fmt.Errorf("the port offset %d is not between -35000 and 27000", o.PortOffset)
 	}
-	people := append([]string{o.Admin}, o.Operators...)
+	people := slices.Concat([]string{o.Admin}, o.Operators, o.Viewers)
 	for i, name := range people {
 		if !personName.MatchString(name) {
 			return fmt.Errorf("%.40q is not a name of up to 32 lower-case letters, digits and dashes", name)
@@ -100,6 +101,9 @@ func (f files) addCredentials(o Options) error {
 	roles[o.Admin] = "admin"
 	for _, name := range o.Operators {
 		roles[name] = "operator"
+	}
+	for _, name := range o.Viewers {
+		roles[name] = "viewer"
 	}
 	for name, role := range roles {
 		if _, err := f.issue(ca, name, role); err != nil {

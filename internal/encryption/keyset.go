@@ -20,7 +20,8 @@ import (
 type loaded struct {
 	handle  *keyset.Handle
 	cipher  tink.DeterministicAEAD
-	ids     []uint32 // of the enabled keys
+	oldest  tink.DeterministicAEAD // encrypts with the first enabled key
+	ids     []uint32               // of the enabled keys
 	primary uint32
 }
 
@@ -50,7 +51,22 @@ func load(path string) (*loaded, error) {
 			keys.ids = append(keys.ids, key.GetKeyId())
 		}
 	}
+	if keys.oldest, err = cipherOf(handle, keys.ids[0]); err != nil {
+		return nil, fmt.Errorf("key %d in %s: %w", keys.ids[0], path, err)
+	}
 	return keys, nil
+}
+
+func cipherOf(handle *keyset.Handle, primary uint32) (tink.DeterministicAEAD, error) {
+	manager := keyset.NewManagerFromHandle(handle)
+	if err := manager.SetPrimary(primary); err != nil {
+		return nil, err
+	}
+	changed, err := manager.Handle()
+	if err != nil {
+		return nil, err
+	}
+	return daead.New(changed)
 }
 
 // Keys returns the IDs of a keyset file's enabled keys, and the ID of the one that encrypts.

@@ -12,10 +12,10 @@ import (
 const reloadEvery = time.Second
 
 // active is the process's keyring, or nil.
-var active atomic.Pointer[keyring]
+var active atomic.Pointer[Keyring]
 
-// keyring follows the changes of a keyset file.
-type keyring struct {
+// Keyring follows the changes of a keyset file. A nil Keyring has no keys.
+type Keyring struct {
 	path     string
 	readOnly bool
 	log      *slog.Logger
@@ -29,18 +29,27 @@ type keyring struct {
 // Use makes the process encrypt and decrypt with a keyset file, or only decrypt if readOnly is set.
 // Once it has succeeded, later faults in the file are logged and leave the loaded keys in use.
 func Use(path string, readOnly bool, log *slog.Logger) error {
-	ring := &keyring{path: path, readOnly: readOnly, log: log}
-	if _, err := ring.current(); err != nil {
+	ring, err := Open(path, readOnly, log)
+	if err != nil {
 		return err
 	}
 	active.Store(ring)
 	return nil
 }
 
-// UseOnDemand is Use for commands that may not need a key. Encrypt and Decrypt report an unreadable file.
-func UseOnDemand(path string, log *slog.Logger) { active.Store(&keyring{path: path, log: log}) }
+// Open returns a Keyring of the caller's own, and leaves the process's unchanged.
+func Open(path string, readOnly bool, log *slog.Logger) (*Keyring, error) {
+	ring := &Keyring{path: path, readOnly: readOnly, log: log}
+	if _, err := ring.current(); err != nil {
+		return nil, err
+	}
+	return ring, nil
+}
 
-func (r *keyring) current() (*loaded, error) {
+// UseOnDemand is Use for commands that may not need a key. Encrypt and Decrypt report an unreadable file.
+func UseOnDemand(path string, log *slog.Logger) { active.Store(&Keyring{path: path, log: log}) }
+
+func (r *Keyring) current() (*loaded, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if time.Since(r.checked) >= reloadEvery {
@@ -53,7 +62,7 @@ func (r *keyring) current() (*loaded, error) {
 	return r.keys, nil
 }
 
-func (r *keyring) reload() {
+func (r *Keyring) reload() {
 	next, err := load(r.path)
 	if err == nil && r.keys != nil {
 		if i := slices.IndexFunc(r.keys.ids, func(id uint32) bool { return !slices.Contains(next.ids, id) }); i >= 0 {
@@ -73,8 +82,11 @@ func (r *keyring) reload() {
 }
 
 // Refresh reloads the keyset file if that is due. Servers call it regularly, so that an idle one also logs a new key.
-func Refresh() {
-	if ring := active.Load(); ring != nil {
-		_, _ = ring.current() // reload logs its faults
+func Refresh() { active.Load().Refresh() }
+
+// Refresh is the function Refresh for this keyring.
+func (r *Keyring) Refresh() {
+	if r != nil {
+		_, _ = r.current() // reload logs its faults
 	}
 }

@@ -1,6 +1,6 @@
 // Package encryption encrypts stored values with a Tink keyset.
 //
-// The keyset belongs to the process, because records are encoded and decoded in every layer. A value is encrypted once,
+// A coordinator's keyset belongs to the process, because records are encoded and decoded in every layer. A value is encrypted once,
 // when it is encoded. Stores, hash chains and replication only see the result, so rotation never changes stored bytes.
 //
 // The cipher is AES-SIV. It is deterministic, so encoding stays a pure function for a given primary key, and it has
@@ -44,11 +44,15 @@ func Encrypted(stored []byte) bool { return bytes.HasPrefix(stored, header) }
 // Encrypt returns the stored form of a value: the value itself if the process does not encrypt.
 // Decrypt must be given the same purpose.
 func Encrypt(purpose string, value []byte) ([]byte, error) {
-	ring := active.Load()
-	if ring == nil || ring.readOnly {
+	return active.Load().Encrypt(purpose, value)
+}
+
+// Encrypt is the function Encrypt with this keyring.
+func (r *Keyring) Encrypt(purpose string, value []byte) ([]byte, error) {
+	if r == nil || r.readOnly {
 		return value, nil
 	}
-	keys, err := ring.current()
+	keys, err := r.current()
 	if err != nil {
 		return nil, fmt.Errorf("cannot encrypt: %w", err)
 	}
@@ -63,10 +67,15 @@ func Encrypt(purpose string, value []byte) ([]byte, error) {
 
 // Decrypt reverses Encrypt, and returns an unencrypted value as it is. Its error is format.ErrNoKey or ErrDamaged.
 func Decrypt(purpose string, stored []byte) ([]byte, error) {
+	return active.Load().Decrypt(purpose, stored)
+}
+
+// Decrypt is the function Decrypt with this keyring.
+func (r *Keyring) Decrypt(purpose string, stored []byte) ([]byte, error) {
 	if !Encrypted(stored) {
 		return stored, nil
 	}
-	ciphertext, keys, err := unwrap(stored)
+	ciphertext, keys, err := r.unwrap(stored)
 	if err != nil {
 		return nil, err
 	}
@@ -77,10 +86,20 @@ func Decrypt(purpose string, stored []byte) ([]byte, error) {
 	return value, nil
 }
 
+// Pseudonym returns a substitute for a value that cannot be computed without the keyset. It uses the oldest key, so that
+// a rotation does not change it.
+func (r *Keyring) Pseudonym(purpose string, value []byte) ([]byte, error) {
+	keys, err := r.current()
+	if err != nil {
+		return nil, fmt.Errorf("cannot encrypt: %w", err)
+	}
+	return keys.oldest.EncryptDeterministically(value, []byte(purpose))
+}
+
 // CheckKey returns format.ErrNoKey if Decrypt would. It does not report damage.
 func CheckKey(stored []byte) error {
 	if Encrypted(stored) {
-		if _, _, err := unwrap(stored); errors.Is(err, format.ErrNoKey) {
+		if _, _, err := active.Load().unwrap(stored); errors.Is(err, format.ErrNoKey) {
 			return err
 		}
 	}
@@ -88,7 +107,7 @@ func CheckKey(stored []byte) error {
 }
 
 // unwrap returns the ciphertext of an encrypted value, and a keyset that has its key.
-func unwrap(stored []byte) ([]byte, *loaded, error) {
+func (r *Keyring) unwrap(stored []byte) ([]byte, *loaded, error) {
 	body, n := protowire.ConsumeBytes(stored[len(header):])
 	if n != len(stored)-len(header) || len(body) < crc32.Size+cryptofmt.TinkPrefixSize {
 		return nil, nil, fmt.Errorf("%w: its length is wrong", ErrDamaged)
@@ -101,16 +120,15 @@ func unwrap(stored []byte) ([]byte, *loaded, error) {
 	missing := func(cause error) error {
 		return fmt.Errorf("%w: the data needs key %d, but %w; nothing was changed; supply a keyset with that key (see docs/encryption.md)", format.ErrNoKey, id, cause)
 	}
-	ring := active.Load()
-	if ring == nil {
+	if r == nil {
 		return nil, nil, missing(errors.New("no keyset is configured"))
 	}
-	keys, err := ring.current()
+	keys, err := r.current()
 	if err != nil {
 		return nil, nil, missing(err)
 	}
 	if !slices.Contains(keys.ids, id) {
-		return nil, nil, missing(fmt.Errorf("%s does not have it", ring.path))
+		return nil, nil, missing(fmt.Errorf("%s does not have it", r.path))
 	}
 	return ciphertext, keys, nil
 }
