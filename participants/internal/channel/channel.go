@@ -84,12 +84,14 @@ type Order struct {
 	Currency    string
 	Description string
 	CardToken   string // 12 to 19 digits, for Card
+	// OpenID is the payer's id in a WeChat mini program. With it, Start returns PayParams instead of a PayURL.
+	OpenID string
 	// Created and Expires are the same in every call for the order.
 	Created, Expires time.Time
 	// Reference is the Result.Reference of Start or Capture. It is empty if their responses were lost.
 	Reference string
 	Approval  string // the Result.Approval of Start
-	// Abandoned means that the caller has never captured the order or shown its PayURL, and never will. It cannot be paid.
+	// Abandoned means that the caller has never captured the order or shown its PayURL or PayParams, and never will. It cannot be paid.
 	Abandoned bool
 }
 
@@ -129,10 +131,11 @@ const (
 // Result is a verified answer of a channel.
 type Result struct {
 	State     State
-	Reference string // the channel's id of the order or refund
-	PayURL    string // for AwaitingPayer from Start
-	Code      string // the channel's reason for a refusal, or for Undetermined
-	Approval  string // a card's approval code, for Authorized
+	Reference string    // the channel's id of the order or refund
+	PayURL    string    // for AwaitingPayer from Start
+	PayParams PayParams // replaces PayURL for an order with an OpenID
+	Code      string    // the channel's reason for a refusal, or for Undetermined
+	Approval  string    // a card's approval code, for Authorized
 	// OrderSpecific marks an Unavailable that says nothing about other orders.
 	OrderSpecific bool
 	// Wait is the least time before a Processing refund is asked about again.
@@ -144,6 +147,16 @@ type Result struct {
 	Currency string
 	// Time is when the channel booked a Paid order or Refunded refund. It is zero if the channel does not say.
 	Time time.Time
+}
+
+// PayParams are the signed arguments of wx.requestPayment, under WeChat's names.
+type PayParams struct {
+	AppID     string `json:"appId"`
+	TimeStamp string `json:"timeStamp"`
+	Nonce     string `json:"nonceStr"`
+	Package   string `json:"package"`
+	SignType  string `json:"signType"`
+	PaySign   string `json:"paySign"`
 }
 
 // Notice is a verified notification about an order.

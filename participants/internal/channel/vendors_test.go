@@ -126,6 +126,7 @@ func TestVendorWeChatSDK(t *testing.T) {
 		sdk := f.peer("java", "-cp", vendorPath(t, "java/*")+":"+vendorPath(t, "classes"), "WeChatPeer")
 		outbound, inbound, settings := f.relayKeys()
 		account := f.settings()
+		fromSDK := make(chan fields, 1)
 		resign := func(op string, header http.Header, body []byte) []byte {
 			in := merged(inbound, fields{"op": op, "body": string(body), "key_id": account["public_key_id"], "api_key_file": account["api_key_file"]})
 			for name := range header {
@@ -143,8 +144,24 @@ func TestVendorWeChatSDK(t *testing.T) {
 			r.Header.Set("Authorization", sdk(in)["authorization"])
 			resp := forward()
 			resp.Body = resign("response", resp.Header, resp.Body)
+			if strings.HasSuffix(r.URL.Path, "/jsapi") {
+				fromSDK <- sdk(merged(in, fields{"op": "jsapi", "response": string(resp.Body)}))
+			}
 			return resp
 		}, func(c callback) callback { return callback{c.header, resign("callback", c.header, c.body)} })
+
+		// The simulator checks the signature of wx.requestPayment. It must accept the SDK's here, and the adapter's in TestAMiniProgramPays.
+		o := f.miniProgramOrder("o3")
+		ours := f.want(channel.AwaitingPayer)(f.west.Start(f.Context(), o)).PayParams
+		theirs := <-fromSDK
+		if ours.AppID != theirs["appId"] || ours.Package != theirs["package"] || ours.SignType != theirs["signType"] {
+			f.Errorf("the adapter returns %+v, and the SDK %v", ours, theirs)
+		}
+		f.requestPayment(theirs, http.StatusOK)
+		f.want(channel.Paid)(f.west.Query(f.Context(), o))
+		c := f.callback()
+		notice, err := f.west.Callback(c.header, resign("callback", c.header, c.body))
+		f.want(channel.Paid)(notice.Result, err)
 	})
 }
 

@@ -32,7 +32,7 @@ var protocols = map[string]struct {
 	open               func(account) (adapter, error)
 }{
 	"iso8583": {"terminal_id", "tls tls_ca_file tls_cert_file tls_key_file statement_url statement_token_file", openCard},
-	"wechat":  {"app_id notify_url private_key_file certificate_serial public_key_file public_key_id api_key_file", "second_public_key_file second_public_key_id", openWeChat},
+	"wechat":  {"app_id notify_url private_key_file certificate_serial public_key_file public_key_id api_key_file", "second_public_key_file second_public_key_id mini_program_app_id", openWeChat},
 	"alipay":  {"app_id notify_url private_key_file public_key_file", "product_code", openAlipay},
 }
 
@@ -139,6 +139,9 @@ func openWeChat(a account) (adapter, error) {
 	if err := cmp.Or(a.checkURLs("address", "notify_url"), a.checkIDs(64, "merchant_id", "app_id", "certificate_serial", "public_key_id")); err != nil {
 		return nil, err
 	}
+	if err := a.checkIDs(64, "mini_program_app_id"); err != nil && s["mini_program_app_id"] != "" {
+		return nil, err
+	}
 	if strings.Count(strings.TrimSuffix(s["address"], "/"), "/") > 2 {
 		return nil, errors.New("address must have no path")
 	}
@@ -160,7 +163,7 @@ func openWeChat(a account) (adapter, error) {
 	return wechat.New(wechat.Config{
 		Address: s["address"], MerchantID: s["merchant_id"], AppID: s["app_id"], NotifyURL: s["notify_url"],
 		PrivateKey: private, CertificateSerial: s["certificate_serial"], PublicKey: public, PublicKeyID: s["public_key_id"], APIKey: []byte(apiKey),
-		SecondKey: second, SecondKeyID: s["second_public_key_id"],
+		SecondKey: second, SecondKeyID: s["second_public_key_id"], MiniProgramAppID: s["mini_program_app_id"],
 	}), nil
 }
 

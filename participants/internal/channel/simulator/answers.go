@@ -90,7 +90,7 @@ func (a *account) cardAnswer(m iso8583.Message, run func() iso8583.Message) iso8
 }
 
 func (a *account) wechatAnswer(in wechatRequest, run func() (int, object)) (int, object) {
-	operation := map[string]string{"native": "start", "close": "close", "refunds": "refund"}[in.Pattern[strings.LastIndex(in.Pattern, "/")+1:]]
+	operation := map[string]string{"native": "start", "jsapi": "start", "close": "close", "refunds": "refund"}[in.Pattern[strings.LastIndex(in.Pattern, "/")+1:]]
 	code, takesEffect := a.chosenCode(operation, in.PathValue("order"), cmp.Or(in.Amount.Refund, in.Amount.Total))
 	switch {
 	case code == "":

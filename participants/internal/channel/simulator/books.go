@@ -22,6 +22,7 @@ type order struct {
 
 	code                   string // why a card was refused
 	description, notifyURL string
+	appID, openID          string // at WeChat Pay
 	scanned                bool
 }
 

@@ -3,6 +3,7 @@ package simulator
 import (
 	"archive/zip"
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"net/http"
@@ -50,7 +51,7 @@ func (a *account) wechatStatement(bookings []booking) []byte {
 	var paid, refunded int64
 	for _, b := range bookings {
 		amount, name := wire.FormatYuan(b.amount), cell(b.order.description, "`")
-		start := []string{b.time, a.appID, a.merchantID, "0", "", b.order.reference, b.order.id, "payer", "NATIVE"}
+		start := []string{b.time, b.order.appID, a.merchantID, "0", "", b.order.reference, b.order.id, cmp.Or(b.order.openID, "payer"), b.order.tradeType()}
 		if b.refundID == "" {
 			paid += b.amount
 			row(append(start, "SUCCESS", "OTHERS", "CNY", amount, "0.00", "0", "0", "0.00", "0.00", "", "", name, "", "0.00000", "0.00%", amount, "0.00", "")...)

@@ -37,6 +37,7 @@ type wechatRequest struct {
 	Description   string    `json:"description"`
 	NotifyURL     string    `json:"notify_url"`
 	Expires       time.Time `json:"time_expire"`
+	Payer         struct{ OpenID string }
 	Amount        struct {
 		Total, Refund int64
 		Currency      string
@@ -46,6 +47,7 @@ type wechatRequest struct {
 func (a *account) routeWeChat(mux *http.ServeMux) {
 	for pattern, operation := range map[string]func(wechatRequest) (int, object){
 		"POST /v3/pay/transactions/native":                     a.wechatPreOrder,
+		"POST /v3/pay/transactions/jsapi":                      a.wechatPreOrder,
 		"GET /v3/pay/transactions/out-trade-no/{order}":        a.wechatQuery,
 		"POST /v3/pay/transactions/out-trade-no/{order}/close": a.wechatClose,
 		"POST /v3/refund/domestic/refunds":                     a.wechatRefund,
@@ -60,6 +62,7 @@ func (a *account) routeWeChat(mux *http.ServeMux) {
 		}))
 	}
 	mux.HandleFunc("GET /v3/billdownload/file", a.lossy(a.wechatDownload))
+	mux.HandleFunc("POST /request-payment", a.serveMiniProgram)
 }
 
 func (a *account) wechatAuthenticate(r *http.Request, body []byte) error {
@@ -117,24 +120,27 @@ func wechatError(status int, code string) (int, object) {
 }
 
 func (a *account) wechatPreOrder(in wechatRequest) (int, object) {
-	if in.MerchantID != a.merchantID || in.AppID != a.appID {
+	isJSAPI := strings.HasSuffix(in.Pattern, "/jsapi")
+	if in.MerchantID != a.merchantID || in.AppID != a.appID && in.AppID != MiniProgramAppID {
 		return wechatError(http.StatusBadRequest, "APPID_MCHID_NOT_MATCH")
 	}
 	if wire.CheckID(in.OrderID) != nil || wire.CheckYuan(in.Amount.Total, in.Amount.Currency) != nil || checkNotifyURL(in.NotifyURL) != nil ||
-		in.Description == "" || len(in.Description) > 127 {
+		in.Description == "" || len(in.Description) > 127 || isJSAPI != (in.Payer.OpenID != "") {
 		return wechatError(http.StatusBadRequest, "PARAM_ERROR")
 	}
 	o := a.create(order{
 		id: in.OrderID, state: channel.AwaitingPayer, amount: in.Amount.Total, currency: "CNY",
-		description: in.Description, notifyURL: in.NotifyURL, expires: in.Expires,
+		description: in.Description, notifyURL: in.NotifyURL, expires: in.Expires, appID: in.AppID, openID: in.Payer.OpenID,
 	})
 	switch {
 	case o.state == channel.Paid:
 		return wechatError(http.StatusBadRequest, "ORDERPAID")
 	case o.state == channel.Closed:
 		return wechatError(http.StatusBadRequest, "ORDER_CLOSED")
-	case o.amount != in.Amount.Total:
+	case o.amount != in.Amount.Total, o.openID != in.Payer.OpenID:
 		return wechatError(http.StatusForbidden, "OUT_TRADE_NO_USED")
+	case isJSAPI:
+		return http.StatusOK, object{"prepay_id": prepayPrefix + o.id}
 	}
 	return http.StatusOK, object{"code_url": a.url + payPath + o.id}
 }
@@ -151,12 +157,12 @@ func (a *account) wechatQuery(in wechatRequest) (int, object) {
 }
 
 func (a *account) wechatTransaction(o order) object {
-	t := object{"appid": a.appID, "mchid": a.merchantID, "out_trade_no": o.id, "trade_state": "NOTPAY"}
+	t := object{"appid": o.appID, "mchid": a.merchantID, "out_trade_no": o.id, "trade_state": "NOTPAY"}
 	switch o.state {
 	case channel.Closed:
 		t["trade_state"] = "CLOSED"
 	case channel.Paid:
-		t["trade_state"], t["trade_type"], t["transaction_id"], t["success_time"] = "SUCCESS", "NATIVE", o.reference, o.time.In(wire.China)
+		t["trade_state"], t["trade_type"], t["transaction_id"], t["success_time"] = "SUCCESS", o.tradeType(), o.reference, o.time.In(wire.China)
 		t["amount"] = object{"total": o.amount, "payer_total": o.amount, "currency": "CNY", "payer_currency": "CNY"}
 		if o.refunded > 0 {
 			t["trade_state"] = "REFUND"

@@ -1,4 +1,4 @@
-// Package wechat is the channel adapter for WeChat Pay API v3 Native payments (docs/reference/channel-adapters.md).
+// Package wechat is the channel adapter for WeChat Pay API v3 Native and JSAPI payments (docs/reference/channel-adapters.md).
 package wechat
 
 import (
@@ -30,7 +30,7 @@ var (
 	preOrderCodes = wire.PreOrderCodes{
 		Unknown: append(strings.Fields("ORDERPAID OUT_TRADE_NO_USED"), malfunctions...),
 		Outages: strings.Fields("ACCOUNT_ERROR APPID_MCHID_NOT_MATCH FREQUENCY_LIMITED MCH_NOT_EXISTS NO_AUTH RATELIMIT_EXCEEDED SIGN_ERROR"),
-		Limits:  strings.Fields("INVALID_REQUEST PARAM_ERROR RULE_LIMIT"),
+		Limits:  strings.Fields("INVALID_REQUEST OPENID_MISMATCH PARAM_ERROR RULE_LIMIT"),
 	}
 	// temporary codes refuse a request that can succeed later, such as when the merchant's balance allows it.
 	temporary = append(strings.Fields("FREQUENCY_LIMITED NOT_ENOUGH RATELIMIT_EXCEEDED SIGN_ERROR USERPAYING"), malfunctions...)
@@ -51,6 +51,7 @@ func definiteRefusal(err error) string {
 type Config struct {
 	Address           string // scheme and host
 	MerchantID, AppID string
+	MiniProgramAppID  string // optional; replaces AppID in JSAPI payments
 	NotifyURL         string
 	PrivateKey        *rsa.PrivateKey
 	CertificateSerial string         // of the merchant's certificate
@@ -70,6 +71,7 @@ type Adapter struct {
 // New returns an adapter.
 func New(c Config) *Adapter {
 	c.Address = strings.TrimSuffix(c.Address, "/")
+	c.MiniProgramAppID = cmp.Or(c.MiniProgramAppID, c.AppID)
 	return &Adapter{config: c, client: wire.NewClient()}
 }
 
@@ -101,18 +103,32 @@ func (a *Adapter) Start(ctx context.Context, o channel.Order) (channel.Result, e
 	if !o.Expires.IsZero() {
 		in["time_expire"] = o.Expires.In(wire.China).Format(time.RFC3339)
 	}
-	var out struct {
-		CodeURL string `json:"code_url"`
+	product := "native"
+	if o.OpenID != "" {
+		product = "jsapi"
+		in["appid"] = a.config.MiniProgramAppID
+		in["payer"] = map[string]string{"openid": o.OpenID}
 	}
-	err := a.call(ctx, http.MethodPost, "/v3/pay/transactions/native", in, &out)
+	var out struct {
+		CodeURL  string `json:"code_url"`
+		PrepayID string `json:"prepay_id"`
+	}
+	err := a.call(ctx, http.MethodPost, "/v3/pay/transactions/"+product, in, &out)
 	if r, ok := errors.AsType[*wire.UnsignedRefusal](err); ok {
 		return channel.Result{State: channel.Unavailable, Code: r.Code}, nil
 	}
 	if r, ok := errors.AsType[*rejection](err); ok {
-		return preOrderCodes.Result(r)
+		result, err := preOrderCodes.Result(r)
+		if o.OpenID != "" && slices.Contains(miniProgramOutages, r.Code) {
+			result.OrderSpecific = true
+		}
+		return result, err
 	}
 	if err != nil {
 		return channel.Result{}, err
+	}
+	if o.OpenID != "" {
+		return a.awaitMiniProgram(out.PrepayID)
 	}
 	if out.CodeURL == "" {
 		return channel.Result{}, errors.New("the WeChat Pay response has no code_url")
@@ -132,7 +148,7 @@ type transaction struct {
 }
 
 func (a *Adapter) result(t transaction) (channel.Result, error) {
-	if t.MerchantID != a.config.MerchantID || t.AppID != "" && t.AppID != a.config.AppID {
+	if t.MerchantID != a.config.MerchantID || t.AppID != "" && t.AppID != a.config.AppID && t.AppID != a.config.MiniProgramAppID {
 		return channel.Result{}, fmt.Errorf("the order belongs to another account: merchant %.40q, app %.40q", t.MerchantID, t.AppID)
 	}
 	switch t.State {

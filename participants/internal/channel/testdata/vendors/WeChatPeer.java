@@ -2,19 +2,29 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 
 import com.google.gson.Gson;
 import com.google.gson.JsonObject;
+import com.google.gson.JsonParser;
 import com.google.gson.reflect.TypeToken;
+import com.wechat.pay.java.core.RSAPublicKeyConfig;
 import com.wechat.pay.java.core.auth.WechatPay2Credential;
 import com.wechat.pay.java.core.auth.WechatPay2Validator;
 import com.wechat.pay.java.core.cipher.AeadAesCipher;
 import com.wechat.pay.java.core.cipher.RSASigner;
 import com.wechat.pay.java.core.cipher.RSAVerifier;
+import com.wechat.pay.java.core.http.HttpClient;
 import com.wechat.pay.java.core.http.HttpHeaders;
+import com.wechat.pay.java.core.http.HttpRequest;
+import com.wechat.pay.java.core.http.HttpResponse;
+import com.wechat.pay.java.core.http.JsonRequestBody;
+import com.wechat.pay.java.core.http.OriginalResponse;
 import com.wechat.pay.java.core.notification.NotificationParser;
 import com.wechat.pay.java.core.notification.RSAPublicKeyNotificationConfig;
 import com.wechat.pay.java.core.notification.RequestParam;
 import com.wechat.pay.java.core.util.PemUtil;
+import com.wechat.pay.java.service.payments.jsapi.JsapiServiceExtension;
+import com.wechat.pay.java.service.payments.jsapi.model.PrepayRequest;
 import com.wechat.pay.java.service.payments.model.Transaction;
 import java.io.BufferedReader;
+import java.io.InputStream;
 import java.io.InputStreamReader;
 import java.io.PrintStream;
 import java.lang.reflect.Method;
@@ -45,6 +55,7 @@ public final class WeChatPeer {
       out.println(GSON.toJson(switch (peer.in.get("op")) {
         case "request" -> peer.request();
         case "response" -> peer.response();
+        case "jsapi" -> peer.jsapi();
         default -> peer.callback();
       }));
     }
@@ -59,6 +70,32 @@ public final class WeChatPeer {
     Object message = build.invoke(credential, in.get("nonce_str"), Long.parseLong(in.get("timestamp")), uri, in.get("method"), in.get("body"));
     require(verifier.verify(in.get("serial_no"), (String) message, in.get("signature")));
     return Map.of("authorization", credential.getAuthorization(uri, in.get("method"), in.get("body")));
+  }
+
+  /** Repeats a JSAPI pre-order with the SDK, which must send the same request. Returns its arguments for wx.requestPayment. */
+  private Map<String, String> jsapi() {
+    HttpClient offline = new HttpClient() {
+      @Override
+      public <T> HttpResponse<T> execute(HttpRequest request, Class<T> type) {
+        String body = ((JsonRequestBody) request.getBody()).getBody();
+        if (!request.getUri().getPath().equals(in.get("uri")) || !JsonParser.parseString(body).equals(JsonParser.parseString(in.get("body")))) {
+          throw new IllegalArgumentException("the SDK sends " + body + " to " + request.getUri());
+        }
+        return new HttpResponse.Builder<T>().serviceResponseType(type).originalResponse(new OriginalResponse.Builder()
+            .request(request).statusCode(200).headers(Map.of()).contentType("application/json").body(in.get("response")).build()).build();
+      }
+
+      @Override
+      public InputStream download(String url) {
+        throw new UnsupportedOperationException(url);
+      }
+    };
+    RSAPublicKeyConfig config = new RSAPublicKeyConfig.Builder().merchantId(in.get("mchid")).merchantSerialNumber(in.get("key_id"))
+        .privateKeyFromPath(in.get("sign_with")).publicKeyFromPath(in.get("verify_with")).publicKeyId("unused").apiV3Key("0".repeat(32)).build();
+    var out = new JsapiServiceExtension.Builder().config(config).httpClient(offline).build()
+        .prepayWithRequestPayment(GSON.fromJson(in.get("body"), PrepayRequest.class));
+    return Map.of("appId", out.getAppId(), "timeStamp", out.getTimeStamp(), "nonceStr", out.getNonceStr(), "package", out.getPackageVal(),
+        "signType", out.getSignType(), "paySign", out.getPaySign());
   }
 
   /** Verifies a response and signs it again. */
