@@ -95,6 +95,7 @@ func (s *Sender) DeliverBatch(ctx context.Context, account string, stored store.
 		return s.Store.Commit(ctx, s.Store.Write(account, stored, d))
 	}
 	var failure error
+	before := len(d.Left)
 	switch {
 	case to.URL != "":
 		d.Left, failure = s.postEach(ctx, c, merchant, to.URL, batch, d.Left)
@@ -103,7 +104,10 @@ func (s *Sender) DeliverBatch(ctx context.Context, account string, stored store.
 	default:
 		failure = errors.New("the receiver is no longer in the settings")
 	}
-	d.record(failure, c.NotifySeconds, s.Store.Clock())
+	d.record(failure, len(d.Left) < before, c.NotifySeconds, s.Store.Clock())
+	if until := s.pausedUntil(to.URL); d.State == DeliveryPending && until.After(d.Next) {
+		d.Next = until
+	}
 	if failure != nil {
 		s.Log.Warn("messages were not delivered", "to", d.To, "merchant", merchant, "messages", len(d.Left), "tries", d.Tries, "state", d.State, "err", failure)
 	}
@@ -115,9 +119,12 @@ func nextTry(failure error, seconds int64, now time.Time) time.Time {
 	return now.Add(max(time.Duration(seconds)*time.Second, signing.RetryAfter(failure, now)))
 }
 
-// record schedules what is left after a pass.
-func (d *Delivery) record(failure error, retrySeconds []int64, now time.Time) {
+// record schedules what is left after a pass. A pass that has delivered something starts the tries anew.
+func (d *Delivery) record(failure error, progressed bool, retrySeconds []int64, now time.Time) {
 	d.Error = ""
+	if progressed {
+		d.Tries = 0
+	}
 	if failure != nil {
 		d.Error = fmt.Sprintf("%.200s", failure)
 		d.Tries++
@@ -128,6 +135,8 @@ func (d *Delivery) record(failure error, retrySeconds []int64, now time.Time) {
 		d.Next = time.Time{}
 	case failure == nil:
 		d.Next = now
+	case progressed && signing.RetryAfter(failure, now) > 0:
+		d.Next = nextTry(failure, 0, now)
 	case d.Tries <= len(retrySeconds):
 		d.Next = nextTry(failure, retrySeconds[d.Tries-1], now)
 	default:
@@ -142,6 +151,9 @@ func (s *Sender) postEach(ctx context.Context, c *settings.Settings, merchant, u
 	var failed []int
 	for began := time.Now(); len(left) > 0 && time.Since(began) < deliverySlice && (failure == nil || errors.Is(failure, signing.ErrStatus) && !signing.Overloaded(failure)); left = left[1:] {
 		err := s.post(ctx, c, merchant, url, batch[left[0]])
+		if errors.Is(err, errRateLimited) {
+			return slices.Concat(left[1:], failed, left[:1]), failure
+		}
 		if errors.Is(err, errPaused) { // Another batch has met the limit.
 			break
 		}
