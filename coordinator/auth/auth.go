@@ -302,11 +302,7 @@ func (g *Guard) Identify(c Caller) (Identity, error) {
 	if len(c.Certs) > 0 {
 		leaf := c.Certs[0]
 		role := g.certificateRole(leaf)
-		name := nameOf(leaf)
-		if name == "" {
-			name = fmt.Sprintf("serial:%x", leaf.SerialNumber)
-		}
-		return Identity{Name: name, Role: role, How: "certificate", NoCommonName: leaf.Subject.CommonName == ""}, nil
+		return Identity{Name: CertificateName(leaf), Role: role, How: "certificate", NoCommonName: leaf.Subject.CommonName == ""}, nil
 	}
 	if c.DTM {
 		if ip, ok := addrOf(c.Remote); ok {

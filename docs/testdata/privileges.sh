@@ -25,6 +25,12 @@ for name in payments checkout arbiter otto; do
   done
   [ $name = payments ] || says 'status 403' credit $name
 done
+says 'allow-money' as checkout "$EAST/accounts/deposits" -d '{"kind":"buyer","id":"alice","deposit_no":"1","amount":1}'
+for listener in "$EAST" https://127.0.0.1:36810; do
+  says 'status 200' as vera "$listener/merchants"
+  says 'allow-money' as vera "$listener/settlements" -d '{}'
+  says 'allow-configure' as otto -X PATCH "$listener/settings" -d '{}'
+done
 says 'needs OU=admin' lockstep region policy --no-require-approval --context coordinator-regions.yaml
 lockstep region policy --no-require-approval
 says 'would stop their failovers' lockstep region policy --require-approval

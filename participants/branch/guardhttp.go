@@ -2,6 +2,7 @@ package branch
 
 import (
 	"context"
+	"crypto/x509"
 	"errors"
 	"log/slog"
 	"net"
@@ -12,6 +13,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/coordinator/auth"
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/branch/batchpb"
 	"github.com/lockstep-tx/lockstep/region/protocol"
@@ -34,6 +36,7 @@ func (g *Guard) Server(addr string, handler http.Handler, apiPaths ...string) *h
 			need := g.requestAudience(r, apiPaths)
 			err := g.authorize(need, r.TLS)
 			if need == clientsToo {
+				r, err = g.admitOther(r, err)
 				g.noteClient(r, err)
 			}
 			if at, ok := r.Context().Value(connectedAtKey{}).(time.Time); err != nil || ok && time.Since(at) > maxConnectionAge {
@@ -55,10 +58,29 @@ func (g *Guard) Server(addr string, handler http.Handler, apiPaths ...string) *h
 	}
 }
 
+// admitOther lets GuardOptions.Admit overrule the refusal of a client.
+func (g *Guard) admitOther(r *http.Request, refusal error) (*http.Request, error) {
+	if refusal == nil || g.options.Admit == nil {
+		return r, refusal
+	}
+	var verified *x509.Certificate
+	if !errors.Is(refusal, errUnauthenticated) {
+		verified = r.TLS.PeerCertificates[0]
+	}
+	switch admitted, err := g.options.Admit(r, verified); {
+	case errors.Is(err, auth.ErrNoName): // The refusal says what is wrong with the certificate.
+		return r, refusal
+	case err != nil:
+		return r, err
+	default:
+		return admitted, nil
+	}
+}
+
 func (g *Guard) reject(w http.ResponseWriter, r *http.Request, cause error) {
 	g.logRejection(r.Method+" "+r.URL.Path, r.RemoteAddr, cause)
 	status := http.StatusForbidden
-	if errors.Is(cause, errUnauthenticated) {
+	if errors.Is(cause, errUnauthenticated) || errors.Is(cause, auth.ErrBadToken) {
 		status = http.StatusUnauthorized
 	}
 	http.Error(w, cause.Error(), status)

@@ -2,10 +2,7 @@ package main
 
 import (
 	"cmp"
-	"crypto/ed25519"
-	"crypto/x509"
 	"encoding/json"
-	"encoding/pem"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -163,16 +160,4 @@ func (e *embedded) saveState() error {
 		return err
 	}
 	return errors.Join(writeFile(e.path(embeddedFile+spareSuffix), string(text)), writeFile(e.path(embeddedFile), string(text)))
-}
-
-func createSigningKey(path string) error {
-	_, key, err := ed25519.GenerateKey(nil)
-	if err != nil {
-		return err
-	}
-	der, err := x509.MarshalPKCS8PrivateKey(key)
-	if err != nil {
-		return err
-	}
-	return writeFile(path, string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der})))
 }

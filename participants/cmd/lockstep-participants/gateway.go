@@ -26,6 +26,7 @@ type gatewayCmd struct {
 
 	Public   publicFlags      `embed:""`
 	Listener listenerFlags    `embed:""`
+	Rights   rightsFlags      `embed:""`
 	Upstream coordinatorFlags `embed:""`
 	Copy     copyFlags        `embed:""`
 }
@@ -40,7 +41,8 @@ func (c *gatewayCmd) Validate() error {
 	case c.Listener.AnonymousTries:
 		return errors.New("--anonymous-tries does not apply: only coordinators send the gateway's tries")
 	}
-	return errors.Join(c.Public.validate(c.PublicListen), checkName("--participant", c.Participant), c.Listener.validate(c.Listen), c.Upstream.validate(c.Coordinator, c.Clean), c.Copy.validate())
+	return errors.Join(c.Public.validate(c.PublicListen), checkName("--participant", c.Participant), c.Listener.validate(c.Listen), c.Upstream.validate(c.Coordinator, c.Clean), c.Copy.validate(),
+		c.Rights.validate(&c.Listener))
 }
 
 func checkName(flag, name string) error {
@@ -52,7 +54,7 @@ func checkName(flag, name string) error {
 
 // Run serves until ctx ends.
 func (c *gatewayCmd) Run(ctx context.Context, log *slog.Logger) (err error) {
-	if err := errors.Join(c.Listener.load(log), c.Upstream.load(log)); err != nil {
+	if err := errors.Join(c.Rights.load(&c.Listener, log), c.Upstream.load(log)); err != nil {
 		return err
 	}
 	set := &assembly{upstream: &c.Upstream, clean: c.Clean, log: log}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -20,13 +21,14 @@ type listenerFlags struct {
 	Key              string   `name:"tls-key" help:"Key of --tls-cert." placeholder:"FILE"`
 	CA               string   `name:"tls-client-ca" help:"CAs that sign the callers' certificates." placeholder:"FILE"`
 	Coordinators     []string `name:"allow-coordinator" help:"Certificates of the coordinators and of the operators' CLI: a CommonName, DNS name, URI or OU=UNIT." placeholder:"NAME"`
-	Clients          []string `name:"allow-client" help:"Certificates that may call the API and send tries, named as in --allow-coordinator." placeholder:"NAME"`
+	Clients          []string `name:"allow-client" help:"Certificates that may call the whole API and send tries, named as in --allow-coordinator." placeholder:"NAME"`
 	AnonymousTries   bool     `help:"Accept tries without a certificate. Any caller can then place holds."`
 	CoordinatorTries bool     `help:"Accept tries only from coordinators. Set it unless your clients send their own tries. With TLS, payments always does this."`
 
 	// These are the branch.GuardOptions that only payments sets.
 	monitors      []string
 	openReadiness bool
+	admit         func(*http.Request, *x509.Certificate) (*http.Request, error)
 	guard         *branch.Guard
 }
 
@@ -59,7 +61,7 @@ func (f *listenerFlags) load(log *slog.Logger) (err error) {
 	}
 	f.guard, err = branch.NewGuard(branch.GuardOptions{
 		Cert: f.Cert, Key: f.Key, CA: f.CA, Coordinators: f.Coordinators, Clients: f.Clients, AuthenticateTries: !f.AnonymousTries, CoordinatorTries: f.CoordinatorTries,
-		Monitors: f.monitors, OpenReadiness: f.openReadiness, Log: log,
+		Monitors: f.monitors, OpenReadiness: f.openReadiness, Admit: f.admit, Log: log,
 	})
 	return err
 }

@@ -35,9 +35,10 @@ func main() {
 }
 
 type cli struct {
-	Payments         paymentsCmd  `cmd:"" group:"Take payments:" help:"Serve balance, card, WeChat Pay and Alipay payments, with messages, day end and settlement."`
-	SimulateChannels simulateCmd  `cmd:"" group:"Take payments:" help:"Simulate two card acquirers, WeChat Pay and Alipay on loopback."`
-	Statement        statementCmd `cmd:"" group:"Take payments:" help:"Download a payment channel's statement for one day. Exits with 3 if the day had no transactions, and with 4 if the statement is not ready."`
+	Payments         paymentsCmd   `cmd:"" group:"Take payments:" help:"Serve balance, card, WeChat Pay and Alipay payments, with messages, day end and settlement."`
+	SimulateChannels simulateCmd   `cmd:"" group:"Take payments:" help:"Simulate two card acquirers, WeChat Pay and Alipay on loopback."`
+	Statement        statementCmd  `cmd:"" group:"Take payments:" help:"Download a payment channel's statement for one day. Exits with 3 if the day had no transactions, and with 4 if the statement is not ready."`
+	SigningKey       signingKeyCmd `cmd:"" group:"Take payments:" help:"Create a file for --signing-key unless it exists, and print its public key."`
 
 	Sidecar sidecarCmd `cmd:"" group:"Run your own service:" help:"Run your own table active-active, for an application in any language."`
 	Table   tableCmd   `cmd:"" group:"Run your own service:" help:"Prepare an existing table for the sidecar."`

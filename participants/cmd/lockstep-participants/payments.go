@@ -51,6 +51,7 @@ type paymentsCmd struct {
 	Embedded embeddedFlags    `embed:"" group:"Without --coordinator"`
 	Public   publicFlags      `embed:""`
 	Listener listenerFlags    `embed:""`
+	Rights   rightsFlags      `embed:""`
 	Upstream coordinatorFlags `embed:""`
 	Copy     copyFlags        `embed:""`
 
@@ -95,6 +96,7 @@ func (c *paymentsCmd) Validate() error {
 	return cmp.Or(
 		checkName("--participant", c.Participant), checkName("--gateway-participant", c.GatewayParticipant), c.Public.validate(c.PublicListen),
 		c.Listener.validate(c.Listen), c.Listener.validate(cmp.Or(c.GatewayListen, c.Listen)), c.Upstream.validate(c.Coordinator, c.Clean), c.Copy.validate(),
+		c.Rights.validate(&c.Listener),
 	)
 }
 
@@ -117,7 +119,7 @@ func (c *paymentsCmd) Run(ctx context.Context, log *slog.Logger) (err error) {
 	c.Listener.CoordinatorTries = c.Listener.Cert != ""
 	c.Listener.openReadiness = true
 	c.Listener.monitors = c.Monitors
-	if err := errors.Join(c.Listener.load(log), c.Upstream.load(log)); err != nil {
+	if err := errors.Join(c.Rights.load(&c.Listener, log), c.Upstream.load(log)); err != nil {
 		return err
 	}
 	set := &assembly{upstream: &c.Upstream, clean: c.Clean, connections: c.DBConnections / 2, log: log}

@@ -69,11 +69,3 @@ func CheckDay(field, day string) error {
 func WithStatus(status int, body any) jsonapi.WithStatus {
 	return jsonapi.WithStatus{Status: status, Body: body}
 }
-
-// OperatorOf names a request's sender. The guard has verified its certificate.
-func OperatorOf(r *http.Request) string {
-	if r.TLS != nil && len(r.TLS.PeerCertificates) > 0 {
-		return r.TLS.PeerCertificates[0].Subject.String()
-	}
-	return "unauthenticated"
-}
