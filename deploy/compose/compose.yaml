@@ -36,6 +36,12 @@ services:
     command: region init --context /etc/lockstep/regions.yaml
     volumes: [*regions]
     depends_on: [east-arbiter, west-arbiter, witness-arbiter]
+  # Both regions sign their messages with this key.
+  init-key:
+    <<: *lockstep
+    entrypoint: /usr/bin/lockstep-participants
+    command: signing-key /data/signing.pem
+    volumes: ["keys:/data"]
 
   east-broker:
     <<: *lockstep
@@ -53,9 +59,13 @@ services:
   east-payments:
     <<: *lockstep
     entrypoint: /usr/bin/lockstep-participants
-    command: payments --db sqlite:/data --listen 127.0.0.1:36800 --gateway-listen 127.0.0.1:36810 --coordinator 127.0.0.1:36790
-    volumes: ["east-payments:/data"]
-    depends_on: [east]
+    command: >-
+      payments --db sqlite:/data --listen 127.0.0.1:36800 --gateway-listen 127.0.0.1:36810 --coordinator 127.0.0.1:36790
+      --signing-key /keys/signing.pem --region east --regions-file /etc/lockstep/regions.yaml --create-topics
+    volumes: [*regions, "east-payments:/data", "keys:/keys:ro"]
+    depends_on:
+      init-key: {condition: service_completed_successfully}
+      east: {condition: service_started}
 
   west-broker:
     <<: *lockstep
@@ -73,9 +83,13 @@ services:
   west-payments:
     <<: *lockstep
     entrypoint: /usr/bin/lockstep-participants
-    command: payments --db sqlite:/data --listen 127.0.0.1:37800 --gateway-listen 127.0.0.1:37810 --coordinator 127.0.0.1:37790
-    volumes: ["west-payments:/data"]
-    depends_on: [west]
+    command: >-
+      payments --db sqlite:/data --listen 127.0.0.1:37800 --gateway-listen 127.0.0.1:37810 --coordinator 127.0.0.1:37790
+      --signing-key /keys/signing.pem --region west --regions-file /etc/lockstep/regions.yaml --create-topics
+    volumes: [*regions, "west-payments:/data", "keys:/keys:ro"]
+    depends_on:
+      init-key: {condition: service_completed_successfully}
+      west: {condition: service_started}
 
   register:
     <<: *lockstep
@@ -97,6 +111,7 @@ volumes:
   east-arbiter:
   east-broker:
   east-payments:
+  keys:
   west:
   west-arbiter:
   west-broker:

@@ -27,7 +27,10 @@ payments:
   enabled: true
   databaseSecret: payments
   migrationSecret: payments-owner
-  allowClients: [checkout]
+  allowPay: [checkout]
+  allowRead: [OU=accounting, OU=treasury]
+  allowMoney: [OU=treasury]
+  allowConfigure: [OU=payments-admin]
 arbiter:
   enabled: true
   extraArgs: [--tls-coordinator-names=lockstep, --survive=region]

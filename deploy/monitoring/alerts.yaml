@@ -289,6 +289,13 @@ groups:
         annotations:
           summary: The payment service cannot read its own state, so its other alerts may be silent.
           runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/alerts.md#payment-service-down
+      - alert: LockstepPaymentRuleFailing
+        expr: max by (region) (lockstep_payment_failing_rules) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: A risk rule or route cannot be evaluated, so the payments that reach it get 503.
+          runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/alerts.md#rule-failing
       - alert: LockstepBookingBehind
         expr: max by (region) (lockstep_payment_unbooked_age_seconds) > 300
         for: 5m

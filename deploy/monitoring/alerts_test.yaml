@@ -463,6 +463,18 @@ tests:
               runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/alerts.md#payment-service-down
   - interval: 1m
     input_series:
+      - {series: 'lockstep_payment_failing_rules', values: 0+0x30 1+0x30}
+    alert_rule_test:
+      - {alertname: LockstepPaymentRuleFailing, eval_time: 30m, exp_alerts: []}
+      - alertname: LockstepPaymentRuleFailing
+        eval_time: 35m
+        exp_alerts:
+          - exp_labels: {severity: critical}
+            exp_annotations:
+              summary: A risk rule or route cannot be evaluated, so the payments that reach it get 503.
+              runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/alerts.md#rule-failing
+  - interval: 1m
+    input_series:
       - {series: 'lockstep_payment_unbooked_age_seconds', values: 10+0x30 400+60x30}
     alert_rule_test:
       - {alertname: LockstepBookingBehind, eval_time: 30m, exp_alerts: []}

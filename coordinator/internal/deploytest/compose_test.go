@@ -3,6 +3,7 @@
 package deploytest
 
 import (
+	"cmp"
 	"encoding/json"
 	"path/filepath"
 	"strings"
@@ -19,12 +20,15 @@ func TestTheComposeFilePaysInTheImage(t *testing.T) {
 	var project struct {
 		Services map[string]struct {
 			Entrypoint, Command, Tmpfs []string
-			Volumes                    []struct{ Type, Source, Target string }
-			DependsOn                  map[string]any `json:"depends_on"`
+			Volumes                    []struct {
+				Type, Source, Target string
+				ReadOnly             bool `json:"read_only"`
+			}
+			DependsOn map[string]any `json:"depends_on"`
 		}
 	}
 	must(t, json.Unmarshal([]byte(private(run(t, compose, "-f", source(t, "deploy/compose/compose.yaml"), "config", "--format", "json"))), &project))
-	started := map[string]bool{}
+	started, volumes := map[string]bool{}, map[string]string{}
 	var up func(name string)
 	up = func(name string) {
 		if started[name] {
@@ -35,16 +39,18 @@ func TestTheComposeFilePaysInTheImage(t *testing.T) {
 		for dependency := range service.DependsOn {
 			up(dependency)
 		}
-		c := container{entrypoint: service.Entrypoint, args: service.Command, mounts: map[string]string{}}
+		c := container{entrypoint: service.Entrypoint, args: service.Command, mounts: map[string]string{}, writable: map[string]bool{}}
 		for _, target := range service.Tmpfs {
 			c.mounts[target] = ""
 		}
 		for _, v := range service.Volumes {
-			if c.mounts[v.Target] = ""; v.Type == "bind" {
+			volumes[v.Source] = cmp.Or(volumes[v.Source], t.TempDir())
+			c.writable[v.Target] = !v.ReadOnly
+			if c.mounts[v.Target] = volumes[v.Source]; v.Type == "bind" {
 				c.mounts[v.Target] = write(t, filepath.Join(t.TempDir(), "file"), private(read(t, v.Source)))
 			}
 		}
-		if name == "init" || strings.HasPrefix(name, "register") {
+		if strings.HasPrefix(name, "init") || strings.HasPrefix(name, "register") {
 			succeeds(t, im.runc, im.command(t, c)...)
 		} else {
 			start(t, im.runc, im.command(t, c)...)
@@ -54,4 +60,11 @@ func TestTheComposeFilePaysInTheImage(t *testing.T) {
 		up(name)
 	}
 	walkThrough(t, "http://"+host+":36800", "http://"+host+":37800")
+	curl := func(port, path string, args ...string) string {
+		return run(t, "curl", append(args, "-sSf", "--noproxy", "*", "http://"+host+":"+port+path)...)
+	}
+	for _, port := range []string{"36800", "37800"} {
+		curl(port, "/settings", "-X", "PATCH", "-d", `{"subscribers":{"points":{"url":"http://`+host+`:36800/healthz"},"sales":{"topic":"sales"}}}`)
+	}
+	contains(t, curl("36800", "/v1/signing-key"), curl("37800", "/v1/signing-key"))
 }

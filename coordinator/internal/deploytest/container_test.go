@@ -3,6 +3,7 @@
 package deploytest
 
 import (
+	"cmp"
 	"crypto/rand"
 	"encoding/json"
 	"errors"
@@ -42,6 +43,8 @@ func unpackImage(t *testing.T) image {
 type container struct {
 	entrypoint, args, env []string
 	mounts                map[string]string // host paths by target; "" is a new writable directory
+	// writable marks the mounts with a source that are not read-only.
+	writable map[string]bool
 }
 
 // command returns runc's arguments.
@@ -63,8 +66,8 @@ func (im image) command(t *testing.T, c container) []string {
 	linux["namespaces"] = []map[string]string{{"type": "pid"}, {"type": "mount"}, {"type": "ipc"}, {"type": "uts"}}
 	for target, from := range c.mounts {
 		mode := "ro"
-		if from == "" {
-			from, mode = t.TempDir(), "rw"
+		if from == "" || c.writable[target] {
+			from, mode = cmp.Or(from, t.TempDir()), "rw"
 			must(t, os.Chown(from, 65532, 65532))
 		}
 		spec["mounts"] = append(spec["mounts"].([]any), map[string]any{"destination": target, "source": from, "type": "bind", "options": []string{"bind", mode}})

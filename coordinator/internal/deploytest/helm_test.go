@@ -76,7 +76,7 @@ func TestKubernetesAcceptsTheChart(t *testing.T) {
 		"witness":     {[]string{"region=witness", "coordinator.enabled=false", "payments.enabled=false", "initRegions=null"}, []string{"statefulset.apps/lockstep-arbiter"}},
 		"autoscaling": {[]string{"regions=null", "initRegions=null", "arbiter.enabled=false", "payments.enabled=false", "autoscaling.enabled=true"}, []string{"horizontalpodautoscaler"}},
 		"backup":      {[]string{"backup.enabled=true", "backup.repository=tools", "backup.existingClaim=disk", "backup.keysetSecret=keys", "backup.envSecret=env", "journal.urlKeys={a,b}", "serviceAccountName=pay", "podLabels.team=pay"}, []string{"cronjob.batch/lockstep-backup-region", "cronjob.batch/lockstep-backup-arbiter"}},
-		"channels":    {[]string{"payments.public.enabled=true", "payments.public.tlsSecret=a", "payments.public.channelsSecret=b", "payments.signingKeySecret=c", "payments.secretMounts={d}"}, []string{"service/lockstep-payments-public"}},
+		"channels":    {[]string{"payments.public.enabled=true", "payments.public.tlsSecret=a", "payments.public.channelsSecret=b", "payments.signingKeySecret=c", "payments.keysetSecret=e", "payments.secretMounts={d}"}, []string{"service/lockstep-payments-public"}},
 		"own secrets": {[]string{"certManager.enabled=false", "coordinator.tlsSecret=a", "arbiter.tlsSecret=b", "payments.tlsSecret=d", "serviceMonitor.tlsSecret=c", "secretMounts={keys}"}, []string{"statefulset.apps/lockstep "}},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -71,7 +71,7 @@ func payInPods(t *testing.T, im image, ca issuer, pods []pod, cli container) {
 		}
 	}
 
-	client := secret("checkout")
+	client := secret("checkout", "treasury", "payments-admin") // The walk-through needs three of the example's rights.
 	flags := []string{"--cacert", client + "/ca.crt", "--cert", client + "/tls.crt", "--key", client + "/tls.key"}
 	var addresses []string
 	for i, p := range pods {

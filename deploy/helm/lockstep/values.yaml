@@ -107,9 +107,17 @@ payments:
   dbConnections: 24
   # CommonName payments-REGION, OU=application, for server and client authentication. Map it to one tenant in coordinator.config.
   tlsSecret: ""
-  # Certificates that may call the participants, and those that may call the API.
+  # Certificates that may call the participants.
   allowCoordinators: [lockstep, OU=admin]
+  # The holders of each right at the API; see docs/access.md.
+  allowPay: []
+  allowRead: []
+  allowMoney: []
+  allowConfigure: []
+  # Certificates with all four rights. The service warns about them.
   allowClients: []
+  # A Secret whose keyset.json encrypts card tokens. Use the same keyset in every region.
+  keysetSecret: ""
   # A Secret whose key.pem signs messages and notifications. Use the same key in every region.
   signingKeySecret: ""
   # The address for merchants and channel callbacks.

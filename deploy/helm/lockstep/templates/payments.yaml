@@ -36,6 +36,9 @@ spec:
         {{- if not $public.enabled }}{{ fail "payments.public.channelsSecret requires payments.public.enabled" }}{{ end }}
         - {name: channels, secret: {secretName: {{ . }}}}
         {{- end }}
+        {{- with $values.keysetSecret }}
+        - {name: card-keyset, secret: {secretName: {{ . }}}}
+        {{- end }}
       terminationGracePeriodSeconds: {{ add (include "lockstep.seconds" $values.shutdownDelay) (include "lockstep.seconds" $values.drainLimit) 20 }}
       initContainers:
         {{- include "lockstep.sidecars" . | nindent 8 }}
@@ -62,6 +65,9 @@ spec:
             {{- if $public.channelsSecret }}
             - {name: channels, mountPath: /etc/lockstep/channels, readOnly: true}
             {{- end }}
+            {{- if $values.keysetSecret }}
+            - {name: card-keyset, mountPath: /etc/lockstep/card-keyset, readOnly: true}
+            {{- end }}
           command: [/usr/bin/lockstep-participants]
           args:
             - payments
@@ -75,6 +81,18 @@ spec:
             {{- end }}
             {{- range $values.allowClients }}
             - {{ print "--allow-client=" . | quote }}
+            {{- end }}
+            {{- range $values.allowPay }}
+            - {{ print "--allow-pay=" . | quote }}
+            {{- end }}
+            {{- range $values.allowRead }}
+            - {{ print "--allow-read=" . | quote }}
+            {{- end }}
+            {{- range $values.allowMoney }}
+            - {{ print "--allow-money=" . | quote }}
+            {{- end }}
+            {{- range $values.allowConfigure }}
+            - {{ print "--allow-configure=" . | quote }}
             {{- end }}
             - --allow-monitor=OU=viewer
             - --coordinator={{ $name }}.{{ include "lockstep.domain" . }}:36790
@@ -96,6 +114,9 @@ spec:
             {{- end }}
             {{- if $public.channelsSecret }}
             - --channels=/etc/lockstep/channels/channels.yaml
+            {{- end }}
+            {{- if $values.keysetSecret }}
+            - --keyset=/etc/lockstep/card-keyset/keyset.json
             {{- end }}
             {{- range $values.extraArgs }}
             - {{ quote . }}
