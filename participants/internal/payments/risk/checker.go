@@ -39,8 +39,9 @@ func (h *Scoring) Check() error {
 
 // Checker gathers the facts that need I/O. It is safe for concurrent use.
 type Checker struct {
-	Client *signing.Client
-	Log    *slog.Logger
+	Client   *signing.Client
+	Failures *Failures
+	Log      *slog.Logger
 }
 
 // Score asks the hook about a new payment. It returns nil if the rules have no hook. The card token is not sent.
@@ -93,11 +94,14 @@ func (c Checker) ScreenBalance(ctx context.Context, rules *Set, p Payment, id st
 	if facts.PayerHistory, err = rules.CountPayer(ctx, p, id, shared); err != nil {
 		return "", err
 	}
-	verdict := rules.Assess(facts)
+	verdict, _, err := c.Decide(rules, facts)
+	if err != nil {
+		return "", err
+	}
 	if verdict.Action == Allow || verdict.Action == Challenge && p.ChallengePassed {
 		return "", nil
 	}
-	c.Log.Info("a risk rule stopped a balance payment", "payment", p.ID, "rule", verdict.Rule, "action", verdict.Action, "error", verdict.Error)
+	c.Log.Info("a risk rule stopped a balance payment", "payment", p.ID, "rule", verdict.Rule, "action", verdict.Action)
 	if verdict.Action == Challenge {
 		return "risk_challenge", nil
 	}

@@ -38,6 +38,16 @@ var forms = map[string]form{
 
 // checkConstants refuses a comparison with a value that its variable can never have, because the rule would silently miss.
 func checkConstants(checked *cel.Ast, lists map[string][]string, forms map[string]form) (err error) {
+	eachComparison(checked, lists, func(variable, value string) {
+		if form, known := forms[variable]; known && !form.match(value) && err == nil {
+			err = fmt.Errorf("%s is never %.40q; it is %s", variable, value, form.text)
+		}
+	})
+	return err
+}
+
+// eachComparison visits the texts with which a rule compares its variables.
+func eachComparison(checked *cel.Ast, lists map[string][]string, visit func(variable, value string)) {
 	ast.PreOrderVisit(checked.NativeRep().Expr(), ast.NewExprVisitor(func(e ast.Expr) {
 		if e.Kind() != ast.CallKind {
 			return
@@ -47,15 +57,11 @@ func checkConstants(checked *cel.Ast, lists map[string][]string, forms map[strin
 			return
 		}
 		for i, arg := range call.Args() {
-			form, known := forms[arg.AsIdent()]
 			for _, value := range constants(call.Args()[1-i], lists) {
-				if known && !form.match(value) && err == nil {
-					err = fmt.Errorf("%s is never %.40q; it is %s", arg.AsIdent(), value, form.text)
-				}
+				visit(arg.AsIdent(), value)
 			}
 		}
 	}))
-	return err
 }
 
 // constants returns the strings in a literal, a list of literals or a named list.

@@ -3,7 +3,10 @@ package risk
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
+	"strings"
+	"unicode"
 
 	"cel.dev/cel-go/cel"
 	"cel.dev/cel-go/common/ast"
@@ -24,20 +27,41 @@ func (c Config) CheckNew() error {
 	if err != nil {
 		return err
 	}
-	var rules []Condition
-	for _, r := range c.Risk {
-		rules = append(rules, r.Condition)
+	set, err := Compile(c)
+	if err := cmp.Or(err, checkSpaces(c.Lists)); err != nil {
+		return err
 	}
-	for _, r := range c.Routes {
-		rules = append(rules, r.Condition)
-	}
-	for _, r := range rules {
+	for i, r := range c.conditions() {
 		checked, issues := env.Compile(r.When)
 		if err = issues.Err(); err == nil {
-			err = cmp.Or(checkEntries(env, checked, c.Lists), checkConstants(checked, c.Lists, newForms))
+			err = cmp.Or(checkEntries(env, checked, c.Lists), checkConstants(checked, c.Lists, newForms), set.try(i, checked))
 		}
 		if err != nil {
 			return fmt.Errorf("rule %.64q: %w", r.Name, err)
+		}
+	}
+	return nil
+}
+
+// conditions returns the risk rules, and then the routes.
+func (c Config) conditions() (all []Condition) {
+	for _, r := range c.Risk {
+		all = append(all, r.Condition)
+	}
+	for _, r := range c.Routes {
+		all = append(all, r.Condition)
+	}
+	return all
+}
+
+// checkSpaces refuses an entry that looks like a value but would never equal it.
+func checkSpaces(lists map[string][]string) error {
+	isInvisible := func(r rune) bool { return unicode.IsSpace(r) || unicode.In(r, unicode.Cc, unicode.Cf) }
+	for _, name := range slices.Sorted(maps.Keys(lists)) {
+		for _, entry := range lists[name] {
+			if strings.TrimFunc(entry, isInvisible) != entry {
+				return fmt.Errorf("list %s: the entry %.100q starts or ends with a space or an invisible character; remove that", name, entry)
+			}
 		}
 	}
 	return nil

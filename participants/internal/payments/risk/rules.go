@@ -14,6 +14,8 @@ import (
 
 	"cel.dev/cel-go/cel"
 	"cel.dev/cel-go/ext"
+
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/accounting"
 )
 
 // Action is the result of a risk check.
@@ -62,7 +64,7 @@ type Route struct {
 type Verdict struct {
 	Action Action `json:"action"`
 	Rule   string `json:"rule,omitempty"`
-	// Error says why Rule could not be evaluated. The payment is then denied.
+	// Error says why Rule could not be evaluated. Only older releases have stored such a verdict.
 	Error string `json:"error,omitempty"`
 }
 
@@ -169,11 +171,11 @@ func (s *Set) first(programs []cel.Program, f Facts) (int, error) {
 	return -1, nil
 }
 
-// Assess applies the risk rules. A rule that fails denies the payment, so that a mistake in a block rule admits nothing.
+// Assess applies the risk rules. A rule that fails gives Deny with an Error, so that a mistake in a block rule admits nothing.
 func (s *Set) Assess(f Facts) Verdict {
 	switch i, err := s.first(s.risk, f); {
 	case err != nil:
-		return Verdict{Deny, s.config.Risk[i].Name, err.Error()}
+		return failed(s.config.Risk[i].Name, err)
 	case i >= 0:
 		return Verdict{Action: s.config.Risk[i].Action, Rule: s.config.Risk[i].Name}
 	}
@@ -189,6 +191,21 @@ func (s *Set) Route(f Facts) (Route, error) {
 		return s.config.Routes[i], nil
 	}
 	return Route{}, nil
+}
+
+// decide is Assess, followed by the first matching route if the payment needs a channel.
+func (s *Set) decide(f Facts) (Verdict, Route) {
+	verdict := s.Assess(f)
+	if verdict.Action == Deny || f.Method == accounting.Balance {
+		return verdict, Route{}
+	}
+	switch i, err := s.first(s.routes, f); {
+	case err != nil:
+		return failed(s.config.Routes[i].Name, err), Route{}
+	case i >= 0:
+		return verdict, s.config.Routes[i]
+	}
+	return verdict, Route{}
 }
 
 // Mentions reports whether a rule's text has one of some words.

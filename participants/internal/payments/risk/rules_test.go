@@ -1,6 +1,7 @@
 package risk
 
 import (
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -36,5 +37,46 @@ func TestAFullHistoryKeepsItsTotals(t *testing.T) {
 	}
 	if h = h.With(now.Add(25*time.Hour), 1, "USD"); len(h) != 1 {
 		t.Errorf("a day later the history has %d entries", len(h))
+	}
+}
+
+func TestNewRulesAreTriedOnMinimalRequests(t *testing.T) {
+	const bin = "card.substring(0, 6) == '411111'"
+	rules := func(whens ...string) (c Config) {
+		for i, when := range whens {
+			c.Risk = append(c.Risk, RiskRule{Condition{strconv.Itoa(i), when}, Allow})
+		}
+		return c
+	}
+	route := func(when string) Config { return Config{Routes: []Route{{Condition{"r", when}, []string{"a"}}}} }
+	list := func(entry string) Config { return Config{Lists: map[string][]string{"a": {entry}}} }
+	for _, c := range []struct {
+		config  Config
+		refusal string
+	}{
+		{rules(bin), "method balance"},
+		{rules("method == 'alipay' && " + bin), "method alipay"},
+		{rules("amount > 5000 && score > 0.5 && payer_count_1h > 3 && " + bin), "out of range"},
+		{rules("merchant == 'tea' && country in ['FR'] && " + bin), "out of range"},
+		{rules("amount < 100", bin), "out of range"},
+		{rules("cidr('10.0.0.0/8').containsIP(client_ip)"), "parse"},
+		{rules("int(payer) > 5"), "method card"},
+		{rules("card_amount_1h / card_count_1h > 5"), "division by zero"},
+		{route(bin), "method wechat"},
+		{list("mallory "), "space"},
+		{list("\u3000mallory"), "space"},
+		{list("\ufeffmallory"), "invisible"},
+		{list("mal lory"), ""},
+		{rules("card != '' && " + bin), ""},
+		{rules("method != 'card'", bin), ""},
+		{rules("payer_amount_1h / payer_count_1h > 5"), ""},
+		{route("card_amount_1h / card_count_1h > 5"), ""},
+	} {
+		if err := c.config.CheckNew(); (err == nil) != (c.refusal == "") || err != nil && !strings.Contains(err.Error(), c.refusal) {
+			t.Errorf("%v: got %v, want %q", c.config, err, c.refusal)
+		}
+		if _, err := Compile(c.config); err != nil {
+			t.Errorf("%v no longer loads: %v", c.config, err)
+		}
 	}
 }
