@@ -77,6 +77,8 @@ var (
 	JoinedGateway = Format{"gateway", "the gateway schema", 2}
 	// ExtendedShop replaces JoinedShop once a deployment has withdrawals and the other operations of that version.
 	ExtendedShop = Format{"shop", "the replicated payment schema", 5}
+	// AuditedShop replaces that once a deployment has authors, adjustments and the platform's book. It covers the gateway's documents too.
+	AuditedShop = Format{"shop", "the replicated payment schema", 6}
 	// LiveSnapshot replaces Snapshot for a release without history, which older releases must not adopt.
 	LiveSnapshot = Format{"snapshot", "the released slot snapshot", 2}
 )

@@ -22,7 +22,7 @@ func checkFormats(ctx context.Context, barrierSchema string, addresses ...string
 		if err := errors.Join(
 			barrier.CheckFormat(ctx, db, d.Dialect, barrierSchema),
 			ledger.CheckFormat(ctx, db, d.Dialect, ledger.Options{}),
-			d.CheckFormat(ctx, db, format.Payment, format.Merchant, format.Inventory, format.Points, format.ReplacingReplicated, format.ExtendedShop, format.JoinedGateway),
+			d.CheckFormat(ctx, db, format.Payment, format.Merchant, format.Inventory, format.Points, format.ReplacingReplicated, format.AuditedShop, format.JoinedGateway),
 			db.Close(),
 		); err != nil {
 			return err

@@ -1,6 +1,7 @@
 package payments
 
 import (
+	"cmp"
 	"context"
 	"io"
 	"maps"
@@ -24,15 +25,24 @@ func parseBody[T any](r *http.Request, parse func(string) (T, error)) (none T, _
 	return parse(string(body))
 }
 
+// parseWhole is parseBody for a document that replaces the stored one.
+func parseWhole[T any](r *http.Request, parse func(string) (T, error)) (T, error) {
+	return parseBody(r, func(text string) (T, error) {
+		document, err := parse(text)
+		return document, cmp.Or(err, settings.RefuseNullPrices(text))
+	})
+}
+
+func (s *Service) settingsEdit(r *http.Request) settings.Edit[*settings.Settings] {
+	return settings.Edit[*settings.Settings]{By: problem.OperatorOf(r), Admit: s.admitSettings}
+}
+
 func (s *Service) putSettings(r *http.Request) (any, error) {
-	c, err := parseBody(r, settings.Parse)
+	c, err := parseWhole(r, settings.Parse)
 	if err != nil {
 		return nil, err
 	}
-	if err := s.admitSettings(r.Context(), c); err != nil {
-		return nil, err
-	}
-	return s.Settings.Put(r.Context(), c)
+	return s.Settings.Put(r.Context(), c, s.settingsEdit(r))
 }
 
 func (s *Service) patchSettings(r *http.Request) (any, error) {
@@ -40,7 +50,7 @@ func (s *Service) patchSettings(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return s.Settings.Patch(r.Context(), patch, s.admitSettings)
+	return s.Settings.Patch(r.Context(), patch, s.settingsEdit(r))
 }
 
 func (s *Service) admitSettings(ctx context.Context, c *settings.Settings) error {
@@ -51,6 +61,11 @@ func (s *Service) admitSettings(ctx context.Context, c *settings.Settings) error
 		return problem.Invalid("channels", "it must name at least one channel")
 	case joined == nil && needsJoining(c):
 		return notJoined("subscribers, manual_day_end and the method balance")
+	}
+	if c.RequireReconciliation {
+		if err := s.requireAudited(ctx, "require_reconciliation"); err != nil {
+			return err
+		}
 	}
 	if err := c.CheckNew(); err != nil {
 		return problem.Invalid("", "%v", err)
@@ -87,15 +102,15 @@ func (s *Service) putMerchant(r *http.Request) (any, error) {
 	if !settings.MerchantPattern.MatchString(id) {
 		return nil, problem.Invalid("id", "a merchant's id must have 1 to 48 letters, digits, hyphens and underscores, and start with a letter or digit")
 	}
-	m, err := parseBody(r, settings.ParseMerchant)
+	m, err := parseWhole(r, settings.ParseMerchant)
 	if err != nil {
 		return nil, err
 	}
-	m.Alias = settings.AliasOf(name)
-	if err := s.admitMerchant(r.Context(), name, m); err != nil {
+	_, stored, err := s.storedMerchant(r.Context(), name)
+	if isNew := problem.IsNotFound(err) && !settings.IsAlias(name); err != nil && !isNew {
 		return nil, err
 	}
-	return s.Settings.PutMerchant(r.Context(), id, m)
+	return s.Settings.PutMerchant(r.Context(), id, m, s.merchantEdit(r, stored.BalanceID(name)))
 }
 
 func (s *Service) patchMerchant(r *http.Request) (any, error) {
@@ -103,16 +118,19 @@ func (s *Service) patchMerchant(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	id := s.merchantID(r.PathValue("id"))
-	stored, err := s.Settings.FetchMerchant(r.Context(), id)
+	id, stored, err := s.storedMerchant(r.Context(), r.PathValue("id"))
 	if err != nil {
 		return nil, err
 	}
-	name := stored.BalanceID(r.PathValue("id")) // The path may have the alias.
-	return s.Settings.PatchMerchant(r.Context(), id, patch, func(ctx context.Context, m *settings.Merchant) error {
+	return s.Settings.PatchMerchant(r.Context(), id, patch, s.merchantEdit(r, stored.BalanceID(id)))
+}
+
+// merchantEdit takes the merchant's own name, from which alone its alias follows.
+func (s *Service) merchantEdit(r *http.Request, name string) settings.Edit[*settings.Merchant] {
+	return settings.Edit[*settings.Merchant]{By: problem.OperatorOf(r), Admit: func(ctx context.Context, m *settings.Merchant) error {
 		m.Alias = settings.AliasOf(name)
 		return s.admitMerchant(ctx, name, m)
-	})
+	}}
 }
 
 // admitMerchant also opens the merchant's balance account.

@@ -1,6 +1,7 @@
 package payments
 
 import (
+	"context"
 	"testing"
 
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/settings"
@@ -19,7 +20,7 @@ func TestAMerchantKeepsTheCurrencyOfItsBalanceAccount(t *testing.T) {
 	// An older release accepted the change. That merchant can still be edited, and changed back.
 	m, err := settings.ParseMerchant(dollars)
 	must(t, err)
-	_, err = f.Settings.PutMerchant(t.Context(), "shop", m)
+	_, err = f.Settings.PutMerchant(t.Context(), "shop", m, settings.Edit[*settings.Merchant]{Admit: func(context.Context, *settings.Merchant) error { return nil }})
 	must(t, err)
 	f.private("PATCH /merchants/shop", `{"disabled":true}`, 200, "")
 	f.private("PUT /merchants/shop", `{"currency":"EUR"}`, 409, "is in CNY")

@@ -73,7 +73,7 @@ func openJoined(t *testing.T, beforeJoining ...func(*joinedFixture)) *joinedFixt
 	}
 	// Balance payments use the real clock. This one starts at noon of the next day in Shanghai, unless the test has set it.
 	f.clockMS.CompareAndSwap(0, time.Now().Add(9*time.Hour).Truncate(24*time.Hour).Add(28*time.Hour).UnixMilli())
-	f.formats = map[string]uint32{"payments": 5, "gateway": 2}
+	f.formats = map[string]uint32{"payments": 6, "gateway": 2}
 	f.configure("")
 	f.addMerchant("shop", `,"top_ups":true`)
 	return f

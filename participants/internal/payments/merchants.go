@@ -50,7 +50,11 @@ func (s *Service) getMerchants(r *http.Request) (any, error) {
 		return err
 	})
 	if err == nil && s.Balances != nil { // A merchant that was opened only as an account gets its settings with its first booking.
-		err = s.Balances.EachMerchant(r.Context(), func(name, currency string) { offer(name, &settings.Merchant{Currency: currency}) })
+		err = s.Balances.EachMerchant(r.Context(), func(name, currency string) {
+			if !settings.IsAlias(name) {
+				offer(name, settings.DefaultMerchant(name, currency))
+			}
+		})
 	}
 	page := merchantPage{Merchants: []listedMerchant{}}
 	for name, m := range first.All() {
@@ -68,8 +72,8 @@ func (s *Service) getMerchants(r *http.Request) (any, error) {
 // forMerchantInPath gives f the id of a merchant that exists.
 func (s *Service) forMerchantInPath(f func(r *http.Request, merchant string) (any, error)) func(*http.Request) (any, error) {
 	return func(r *http.Request) (any, error) {
-		id := s.merchantID(r.PathValue("id"))
-		if _, err := s.Settings.FetchMerchant(r.Context(), id); err != nil {
+		id, _, _, err := s.findMerchant(r.Context(), r.PathValue("id"))
+		if err != nil {
 			return nil, err
 		}
 		return f(r, id)
@@ -93,6 +97,7 @@ func (s *Service) getSettlements(r *http.Request, merchant string) (any, error) 
 type ownBalance struct {
 	Merchant  string           `json:"merchant"`
 	LastCycle string           `json:"last_cycle,omitempty"`
+	Held      bool             `json:"payouts_held,omitempty"`
 	Balances  []currencyAmount `json:"balances"`
 }
 
@@ -124,7 +129,7 @@ func (s *Service) getOwnBalance(r *http.Request, from gateway.Caller) (any, erro
 	currencies := maps.Clone(unbooked)
 	maps.Copy(currencies, unsettled)
 	maps.Copy(currencies, paidOut)
-	answer := ownBalance{Merchant: from.ID, LastCycle: totals.LastCycle}
+	answer := ownBalance{Merchant: from.ID, LastCycle: totals.LastCycle, Held: totals.Hold != nil}
 	for _, code := range slices.Sorted(maps.Keys(currencies)) {
 		answer.Balances = append(answer.Balances, currencyAmount{code, unsettled[code], unbooked[code], paidOut[code]})
 	}

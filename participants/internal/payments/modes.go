@@ -73,7 +73,7 @@ func (s *Service) join(ctx context.Context) (j *joining, err error) {
 	if ready, err := s.store.IsJoined(ctx, joiningAccount); !ready {
 		return nil, err
 	}
-	if ready, err := s.Balances.IsJoined(ctx); !ready {
+	if ready, err := s.Balances.HasFormat(ctx, core.JoinedFormat); !ready {
 		return nil, err
 	}
 	hasHistory, err := s.Balances.HasPayments(ctx)
@@ -122,6 +122,39 @@ func (s *Service) whenJoined(f func(*http.Request) (any, error)) func(*http.Requ
 	return func(r *http.Request) (any, error) {
 		if j, err := s.joined(r.Context()); j == nil {
 			return nil, cmp.Or(err, notJoined("these routes"))
+		}
+		return f(r)
+	}
+}
+
+// isAudited reports whether the deployment is joined and has core.AuditedFormat. No older process runs then, so it also permits the
+// documents' fields that such a process would drop or refuse.
+func (s *Service) isAudited(ctx context.Context) (bool, error) {
+	if s.audited.Load() {
+		return true, nil
+	}
+	if j, err := s.joined(ctx); j == nil {
+		return false, err
+	}
+	hasFormat, err := s.Balances.HasFormat(ctx, core.AuditedFormat)
+	if hasFormat {
+		s.audited.Store(true)
+	}
+	return hasFormat, err
+}
+
+func (s *Service) requireAudited(ctx context.Context, feature string) error {
+	if isAudited, err := s.isAudited(ctx); isAudited || err != nil {
+		return err
+	}
+	return problem.Conflict("old_format", "", "%s requires lockstep-participants payments with data format %d; upgrade every process, "+
+		"then run lockstep participant set NAME --upgrade-format for both of its participants", feature, core.AuditedFormat)
+}
+
+func (s *Service) whenAudited(f func(*http.Request) (any, error)) func(*http.Request) (any, error) {
+	return func(r *http.Request) (any, error) {
+		if err := s.requireAudited(r.Context(), "this route"); err != nil {
+			return nil, err
 		}
 		return f(r)
 	}
@@ -191,6 +224,16 @@ func (o sharedOrders) CheckTopUp(ctx context.Context, buyer, currency string, am
 
 func (o sharedOrders) CheckReservation(ctx context.Context, merchant, orderNo, id string) error {
 	return o.service.Balances.CheckReservation(ctx, merchant, orderNo, id)
+}
+
+func (o sharedOrders) CheckUnreserved(ctx context.Context, merchant, orderNo string) error {
+	return o.service.Balances.CheckUnreserved(ctx, merchant, orderNo)
+}
+
+func (o sharedOrders) IsAudited(ctx context.Context) (bool, error) { return o.service.isAudited(ctx) }
+
+func (o sharedOrders) RequireAudited(ctx context.Context, feature string) error {
+	return o.service.requireAudited(ctx, feature)
 }
 
 func (o sharedOrders) PayerHistory(merchant, payer string) risk.SharedHistory {

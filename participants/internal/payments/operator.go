@@ -19,7 +19,7 @@ import (
 const maxOperatorBody = 256 << 10
 
 // OperatorPaths are the routes of Handler that are not part of the participant protocol.
-var OperatorPaths = []string{"/settings", "/merchants", "/buyers", "/payments", "/channels", "/settlements", "/messages", "/day-end", "/state", "/openapi.json"}
+var OperatorPaths = []string{"/settings", "/merchants", "/buyers", "/payments", "/channels", "/settlements", "/messages", "/day-end", "/adjustments", "/audit", "/reports", "/state", "/openapi.json"}
 
 // Handler serves operators and the participant protocol. It does no authentication: serve it through a guard.
 func (s *Service) Handler() http.Handler {
@@ -47,8 +47,15 @@ func (s *Service) Handler() http.Handler {
 	route("GET /channels", jsonapi.List(s.gateway.GetChannels))
 	route("GET /merchants", s.getMerchants)
 	route("GET /merchants/{id}", func(r *http.Request) (any, error) {
-		return s.Settings.FetchMerchant(r.Context(), s.merchantID(r.PathValue("id")))
+		_, m, _, err := s.findMerchant(r.Context(), r.PathValue("id"))
+		return m, err
 	})
+	route("GET /settings/versions/{version}", func(r *http.Request) (any, error) {
+		return s.Settings.Version(r.Context(), store.SettingsAccount, r.PathValue("version"))
+	})
+	route("GET /merchants/{id}/versions/{version}", s.forMerchantInPath(func(r *http.Request, id string) (any, error) {
+		return s.Settings.Version(r.Context(), store.MerchantAccount(id), r.PathValue("version"))
+	}))
 	route("PUT /merchants/{id}", s.putMerchant)
 	route("PATCH /merchants/{id}", s.patchMerchant)
 	route("GET /merchants/{id}/balances", jsonapi.List(s.getBalances))
@@ -62,7 +69,12 @@ func (s *Service) Handler() http.Handler {
 		if err != nil {
 			return nil, err
 		}
-		in.Merchant = s.merchantID(in.Merchant)
+		if in.Merchant != "" {
+			if in.Merchant, _, err = s.storedMerchant(r.Context(), in.Merchant); err != nil {
+				return nil, err
+			}
+		}
+		in.By = problem.OperatorOf(r)
 		return s.books.SettleAll(r.Context(), in)
 	})
 	route("GET /state", jsonapi.List(func(r *http.Request) (any, error) { return s.confirmedAudit(r.Context()) }))
@@ -73,7 +85,13 @@ func (s *Service) Handler() http.Handler {
 		route("GET /buyers/{id}", jsonapi.List(func(r *http.Request) (any, error) { return s.Balances.Buyer(r.Context(), r.PathValue("id")) }))
 		route("GET /buyers/{id}/history", s.getHistory)
 		route("POST /payments/{id}/refunds", s.whenJoined(s.refundAny))
-		route("POST /merchants/{id}/earlier-income", s.whenJoined(s.books.PostAdoption))
+		route("POST /merchants/{id}/earlier-income", s.whenJoined(s.postAdoption))
+		route("POST /merchants/{id}/hold", s.whenAudited(s.forMerchantInPath(s.books.PostHold)))
+		route("POST /adjustments", s.whenAudited(s.adjustments.Post))
+		route("GET /adjustments/{number}", s.adjustments.Get)
+		route("GET /audit", s.getAudit)
+		route("GET /reports/{day}", s.whenAudited(s.reports.GetReport))
+		route("GET /reports/{day}/entries", s.whenAudited(s.reports.GetEntries))
 		route("POST /day-end", s.whenJoined(s.dayEnd.PostDayEnd))
 		route("GET /day-end/days/{day}", s.whenJoined(s.dayEnd.GetDay))
 		route("GET /day-end/cases", jsonapi.List(s.dayEnd.GetCases, "channel", "day", "all"))
@@ -100,7 +118,11 @@ func (s *Service) getAnyPayment(r *http.Request) (any, error) {
 	}
 	p, err := s.gateway.OwnPayment(r.Context(), "", id)
 	if byOrder && s.Balances != nil && (problem.IsNotFound(err) || err == nil && p.HasReleasedOrder()) {
-		if other, err := s.Balances.GetByOrderNo(r.Context(), merchant, orderNo); !problem.IsNotFound(err) {
+		name, err := s.ownName(r.Context(), merchant)
+		if err != nil {
+			return nil, err
+		}
+		if other, err := s.Balances.GetByOrderNo(r.Context(), name, orderNo); !problem.IsNotFound(err) {
 			return other, err
 		}
 	}
@@ -111,22 +133,29 @@ func (s *Service) getAnyPayment(r *http.Request) (any, error) {
 }
 
 func (s *Service) getBalances(r *http.Request) (any, error) {
-	id := s.merchantID(r.PathValue("id"))
-	m, missing := s.Settings.FetchMerchant(r.Context(), id)
-	if missing != nil && s.joining.Load() == nil {
-		return nil, missing
+	id, m, _, err := s.findMerchant(r.Context(), r.PathValue("id"))
+	if err != nil {
+		return nil, err
 	}
 	totals, err := s.books.Totals(r.Context(), id)
 	result := map[string]any{"last_cycle": totals.LastCycle, "balances": totals.Balances}
 	if err != nil || s.joining.Load() == nil {
 		return result, err
 	}
-	currency, income, err := s.Balances.Income(r.Context(), m.BalanceID(r.PathValue("id")))
-	if err == nil && currency == "" {
-		err = missing
+	currency, income, err := s.Balances.Income(r.Context(), m.BalanceID(id))
+	if totals.Hold != nil {
+		result["hold"] = totals.Hold
 	}
 	result["unbooked"], result["unbooked_currency"] = income-totals.Income, currency
 	return result, err
+}
+
+func (s *Service) postAdoption(r *http.Request) (any, error) {
+	name, err := s.ownName(r.Context(), r.PathValue("id"))
+	if err != nil {
+		return nil, err
+	}
+	return s.books.PostAdoption(r, name)
 }
 
 // forOperator keeps an error's details.

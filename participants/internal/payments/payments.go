@@ -8,6 +8,9 @@
 //	books     books and settles the merchants' income
 //	listing   indexes the payments for lists
 //	messages  notifies merchants and subscribers
+//	adjust    posts chargebacks and other adjustments
+//	daily     reports the platform's books
+//	trail     stores the audit trail
 //	dayend    reconciles the channels, and starts the settlement
 //
 // The service is two participants. One has the balances, and the other the documents of package store.
@@ -21,11 +24,15 @@ import (
 
 	"github.com/lockstep-tx/lockstep/participants/branch"
 	"github.com/lockstep-tx/lockstep/participants/internal/channel"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/adjust"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/balance"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/books"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/core"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/daily"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/dayend"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/gateway"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/messages"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/problem"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/risk"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/settings"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/signing"
@@ -72,6 +79,9 @@ type Service struct {
 	books       *books.Keeper
 	messages    *messages.Sender
 	dayEnd      *dayend.Closer
+	adjustments *adjust.Service
+	reports     *daily.Reporter
+	audited     atomic.Bool
 	tasks       *tasks.Pool
 	metrics     *metrics
 	joining     atomic.Pointer[joining]
@@ -84,7 +94,11 @@ type Service struct {
 func Open(ctx context.Context, c Config, openBalances func(balance.Options) (*balance.Service, error), openParticipant func() (*branch.Participant, error)) (*Service, error) {
 	s := &Service{Config: c}
 	var err error
-	if s.Balances, err = openBalances(balance.Options{Format: format.ExtendedShop, Screen: s.screen, CheckClose: s.checkClose, CheckEveryPosting: c.CheckEveryPosting}); err != nil {
+	options := balance.Options{
+		Format: format.AuditedShop, CheckEveryPosting: c.CheckEveryPosting, SenderOf: problem.OperatorOf,
+		Screen: s.screen, CheckClose: s.checkClose, CheckName: refuseAlias, CheckReserve: s.checkReserve,
+	}
+	if s.Balances, err = openBalances(options); err != nil {
 		return nil, err
 	}
 	if s.participant, err = openParticipant(); err != nil {
@@ -101,7 +115,7 @@ func (s *Service) wire(ctx context.Context, index store.Index) (err error) {
 		return err
 	}
 	if index != nil {
-		if err := s.store.OpenListing(ctx, gateway.Items, s.Log); err != nil {
+		if err := s.store.OpenListing(ctx, itemsOf, s.Log); err != nil {
 			return err
 		}
 	}
@@ -125,6 +139,11 @@ func (s *Service) wire(ctx context.Context, index store.Index) (err error) {
 	s.dayEnd = &dayend.Closer{
 		Store: s.store, Settings: s.Settings, Channels: s.Channels, Mappings: s.Mappings, Payments: s.gateway,
 		Settle: s.books.SettleAll, Started: s.joinedAt, CheckStores: s.checkStores,
+	}
+	if s.Balances != nil {
+		s.books.Comparisons = s.dayEnd.Comparisons
+		s.adjustments = &adjust.Service{Store: s.store, Settings: s.Settings, Books: s.books, Payments: s.gateway, Balances: s.Balances, Cases: s.dayEnd, Merchant: s.storedMerchant}
+		s.reports = &daily.Reporter{Store: s.store, Settings: s.Settings, Holdings: s.Balances.Holdings, Backlog: s.books.Backlog, Actions: s.actionsBetween, CheckStores: s.checkStores}
 	}
 	s.messages.Terms = s.gateway.Terms
 	s.messages.EditNotices = map[string]func(context.Context, string, func(messages.Notices) error) error{store.KindPayment: s.gateway.EditNotices, store.KindSettlement: s.books.EditNotices}
@@ -152,6 +171,12 @@ func (s *Service) screen(ctx context.Context, in api.Request, id string, history
 		return "", err
 	}
 	merchant := settings.MerchantID(in.Merchant)
+	if in.Merchant == core.TransferMerchant {
+		return s.risk.ScreenBalance(ctx, c.Rules(), risk.FromBalance(in, merchant, s.store.Clock()), id, history)
+	}
+	if refusal, err := s.screenAlias(ctx, in.Merchant, in.OrderNo); refusal != "" || err != nil {
+		return refusal, err
+	}
 	switch m, err := s.Settings.Merchant(ctx, merchant); {
 	case err != nil:
 		return "", err
@@ -164,4 +189,15 @@ func (s *Service) screen(ctx context.Context, in api.Request, id string, history
 // checkClose is a method because the balances are opened before the gateway exists.
 func (s *Service) checkClose(ctx context.Context, buyer string) error {
 	return s.gateway.CheckNoOpenTopUp(ctx, buyer)
+}
+
+// checkReserve covers the top-ups from before data format 6. The order itself refuses a reservation after a later one.
+func (s *Service) checkReserve(ctx context.Context, merchant, orderNo string) error {
+	ctx, cancel := context.WithTimeout(ctx, store.RequestTimeout)
+	defer cancel()
+	p, err := s.gateway.ClaimOf(ctx, settings.MerchantID(merchant), orderNo)
+	if p != nil && p.Request.TopUp != "" && !p.Unrelated {
+		return problem.Conflict("duplicate_order", "order_no", "the order number belongs to top-up %s", p.ID)
+	}
+	return err
 }

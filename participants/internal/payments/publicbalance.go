@@ -3,6 +3,7 @@ package payments
 import (
 	"cmp"
 	"context"
+	"errors"
 	"net/http"
 	"time"
 
@@ -11,6 +12,7 @@ import (
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/core"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/gateway"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/problem"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/trail"
 	api "github.com/lockstep-tx/lockstep/participants/payment"
 )
 
@@ -26,6 +28,7 @@ type balanceView struct {
 	Amount   int64         `json:"amount"`
 	Currency string        `json:"currency"`
 	Refunded int64         `json:"refunded"`
+	Reason   string        `json:"reason,omitempty"`
 }
 
 // balancePayment returns the payment that a request names. A refused one is between the buyer and the checkout, and is not found.
@@ -48,7 +51,7 @@ func (s *Service) balancePayment(r *http.Request, from gateway.Caller) (*balance
 	case err != nil:
 		return nil, err
 	}
-	return &balanceView{p.ID, from.ID, p.OrderNo, gateway.State(p.State), accounting.Balance, p.Amount, p.Currency, p.Refunded}, nil
+	return &balanceView{p.ID, from.ID, p.OrderNo, gateway.State(p.State), accounting.Balance, p.Amount, p.Currency, p.Refunded, p.Reason}, nil
 }
 
 func (s *Service) refundBalance(r *http.Request, from gateway.Caller) (any, error) {
@@ -64,19 +67,59 @@ func (s *Service) refundBalance(r *http.Request, from gateway.Caller) (any, erro
 }
 
 // refundAny serves an operator's refund of any method.
-func (s *Service) refundAny(r *http.Request) (any, error) {
-	if gateway.PaymentAccount(r.PathValue("id")) != "" {
-		return s.gateway.PostOperatorRefund(r)
-	}
-	in, err := jsonapi.Decode[gateway.RefundRequest](r.Body)
-	if err != nil {
+func (s *Service) refundAny(r *http.Request) (answer any, _ error) {
+	in, decodeErr := jsonapi.Decode[struct {
+		RefundNo string `json:"refund_no"`
+		Amount   int64  `json:"amount"`
+		Reason   string `json:"reason"`
+	}](r.Body)
+	author, err := trail.AuthorOf(r, in.Reason, s.store.Clock())
+	if err := cmp.Or(decodeErr, err, problem.CheckText("refund_no", in.RefundNo, 1, 64)); err != nil {
 		return nil, err
 	}
-	p, err := s.Balances.Get(r.Context(), r.PathValue("id"))
-	if err != nil {
+	ctx, request := r.Context(), gateway.RefundRequest{RefundNo: in.RefundNo, Amount: in.Amount}
+	record := accounting.Action{Type: trail.TypeRefund, Author: author, Payment: r.PathValue("id"), Number: in.RefundNo, Amount: in.Amount}
+	if err := s.describePayment(ctx, &record); err != nil {
 		return nil, err
 	}
-	return s.refundToBalance(r.Context(), p.ID, p.Currency, in)
+	failed := problem.Refused("failed", "", "the refund has failed")
+	refund := func() (err error) {
+		if gateway.PaymentAccount(record.Payment) != "" {
+			answer, err = s.gateway.PostOperatorRefund(r, request)
+		} else {
+			answer, err = s.refundToBalance(ctx, record.Payment, record.Currency, request)
+		}
+		if result, _ := answer.(jsonapi.WithStatus); result.Status == gateway.RefundStatus[gateway.Failed] {
+			return failed
+		}
+		return err
+	}
+	isAudited, err := s.isAudited(ctx)
+	if isAudited {
+		err = trail.Around(ctx, s.store, record.Merchant, record, refund)
+	} else if err == nil { // In the older formats, the refund of a balance payment does not wait for the arbiter.
+		err = refund()
+	}
+	if errors.Is(err, failed) { // The answer has the refund with its code.
+		return answer, nil
+	}
+	return answer, err
+}
+
+// describePayment completes a record from its payment.
+func (s *Service) describePayment(ctx context.Context, record *accounting.Action) error {
+	if gateway.PaymentAccount(record.Payment) != "" {
+		p, err := s.gateway.OwnPayment(ctx, "", record.Payment)
+		if err == nil {
+			record.Merchant, record.Buyer, record.Currency = p.Merchant, p.Request.TopUp, p.Request.Currency
+		}
+		return err
+	}
+	p, err := s.Balances.Get(ctx, record.Payment)
+	if err == nil {
+		record.Merchant, record.Buyer, record.Currency = s.merchantID(p.Merchant), p.Buyer, p.Currency
+	}
+	return err
 }
 
 func (s *Service) refundToBalance(ctx context.Context, id, currency string, in gateway.RefundRequest) (any, error) {

@@ -35,6 +35,7 @@ func (s *Service) Run(ctx context.Context) {
 		loops.Go(func() { s.repeat(ctx, "booking", s.books.BookOnce) })
 		loops.Go(func() { s.repeat(ctx, "checking the outboxes", s.books.RelistOnce) })
 		loops.Go(func() { s.repeat(ctx, "checking the lists", s.checkListings) })
+		loops.Go(func() { s.repeat(ctx, "completing older data", (&upgrader{service: s}).step) })
 		loops.Go(func() { s.repeat(ctx, "day end", s.dayEnd.EndDueDay) })
 	}
 	var waits map[string]backoff

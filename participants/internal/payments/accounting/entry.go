@@ -24,6 +24,26 @@ type Entry struct {
 	PostedMS, LatestMS int64
 	// Tracked means that the book counts it as unbooked until it is in a batch; see Unbooked.
 	Tracked bool
+	// Batched means that a batch has posted it. A channel payment posts by itself.
+	Batched bool
+
+	Legs []Leg
+	// Number is the client's number of a deposit, withdrawal, transfer or adjustment, or the cycle of a payout.
+	Merchant, Buyer, Number string
+	// ChannelNo is our number at the channel, and ChannelReference the channel's own for the order.
+	Rate, ChannelNo, ChannelReference string
+	// FeeVersion is the version of the merchant's settings that gave the fee, or 0.
+	FeeVersion int64
+	// Author is empty unless it is a manual step.
+	Author Author
+}
+
+// ReportedMS returns the time that decides its daily report. A correction counts when it is made, so it changes no earlier report.
+func (e Entry) ReportedMS() int64 {
+	if e.Batched {
+		return e.DayMS
+	}
+	return e.PostedMS
 }
 
 // LineOf returns what the legs of a channel's payment or refund add to a statement. count is -1 if they reverse it.

@@ -9,11 +9,20 @@ import (
 
 // The ledger accounts. Each merchant has its own book, with one more account for each channel.
 const (
-	Merchant = "merchant" // owed to the merchant
-	Fees     = "fees"
-	Exchange = "exchange"
-	Payouts  = "payouts"
-	Buyers   = "buyers" // top-ups less balance payments
+	Merchant    = "merchant" // owed to the merchant
+	Fees        = "fees"
+	Exchange    = "exchange"
+	Payouts     = "payouts"
+	Buyers      = "buyers"      // owed to buyers; only the sum of all books is meaningful
+	Bank        = "bank"        // deposits and withdrawals
+	Opening     = "opening"     // what buyers had before deposits were posted
+	Adjustments = "adjustments" // what the platform has gained or lost by adjustments; also their line in a statement
+)
+
+// The platform has a book for the postings of no merchant. No merchant can have its id or its name.
+const (
+	PlatformID   = "_platform"
+	PlatformName = " platform"
 )
 
 // Balance names the payments from buyers' balances in a statement.

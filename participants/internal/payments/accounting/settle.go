@@ -30,6 +30,8 @@ type Payout struct {
 	Net        int64  `json:"net"`
 	Amount     int64  `json:"amount"`
 	CarriedOut int64  `json:"carried_out"`
+	// Held means that a payout hold has carried a positive total too.
+	Held bool `json:"held,omitempty"`
 }
 
 // Statement is a merchant's settlement of one cycle.
@@ -41,7 +43,7 @@ type Statement struct {
 
 // Settle closes the book's open postings up to and including a day. It returns the statement and the change to the book.
 // The change subtracts only what it has seen, so a concurrent posting stays open for the next cycle.
-func Settle(book Counters, lastDay string) (Statement, Counters) {
+func Settle(book Counters, lastDay string, isHeld bool) (Statement, Counters) {
 	st, change := Statement{Lines: []Line{}, Payouts: []Payout{}, Legs: []Leg{}}, Counters{}
 	columns, nets := map[string]map[string]int64{}, map[string]int64{}
 	for name, n := range book {
@@ -71,6 +73,11 @@ func Settle(book Counters, lastDay string) (Statement, Counters) {
 	for _, code := range slices.Sorted(maps.Keys(nets)) {
 		p := Payout{Currency: code, CarriedIn: book[key("carry", code)], Net: nets[code]}
 		p.Amount, p.CarriedOut = max(p.CarriedIn+p.Net, 0), min(p.CarriedIn+p.Net, 0)
+		if isHeld && p.Amount > 0 {
+			p.Held = true
+			p.CarriedOut = p.Amount
+			p.Amount = 0
+		}
 		st.Payouts, change[key("carry", code)] = append(st.Payouts, p), p.CarriedOut-p.CarriedIn
 		if p.Amount > 0 {
 			st.Legs = append(st.Legs, Leg{Merchant, code, -p.Amount}, Leg{Payouts, code, p.Amount})
@@ -78,4 +85,22 @@ func Settle(book Counters, lastDay string) (Statement, Counters) {
 	}
 	change.Post(st.Legs)
 	return st, change
+}
+
+// IsChannel reports whether the line has a channel's payments and refunds.
+func (l Line) IsChannel() bool { return l.Channel != Balance && l.Channel != Adjustments }
+
+// ChannelDay is a business day at one channel.
+type ChannelDay struct{ Channel, Day string }
+
+// OpenAtChannels counts the unsettled channel payments and refunds up to and including a day.
+func (c Counters) OpenAtChannels(lastDay string) map[ChannelDay]int64 {
+	counts := map[ChannelDay]int64{}
+	for name, n := range c {
+		parts := strings.Split(name, "|")
+		if parts[0] == "open" && parts[1] <= lastDay && parts[2] != Balance && (parts[5] == "payments" || parts[5] == "refunds") {
+			counts[ChannelDay{parts[2], parts[1]}] += n
+		}
+	}
+	return counts
 }

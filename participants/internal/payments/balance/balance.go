@@ -44,6 +44,12 @@ type Options struct {
 	Screen func(ctx context.Context, in payment.Request, id string, uses Uses) (refusal string, _ error)
 	// CheckClose returns a problem if money is on its way to a buyer from outside this service. It may be nil.
 	CheckClose func(ctx context.Context, buyer string) error
+	// CheckName returns a problem if no merchant may have a name. It is not applied to an open account. It may be nil.
+	CheckName func(merchant string) error
+	// CheckReserve returns a problem if a channel payment has the order number for something else. It may be nil.
+	CheckReserve func(ctx context.Context, merchant, orderNo string) error
+	// SenderOf names the author of a request. It may be nil.
+	SenderOf func(*http.Request) string
 	// CheckEveryPosting is replicated.Table.CheckEveryPosting.
 	CheckEveryPosting bool
 }
@@ -124,8 +130,10 @@ func (s *Service) Handler() http.Handler {
 	overloaded := s.route(func(*http.Request) (any, error) { return nil, payment.NewProblem("overloaded", "", "") })
 	api := payment.NewHandler(s, s.log)
 	mux.Handle("/v1/", observed(api))
-	mux.Handle("POST /v1/", observed(newAdmission(s.TargetLatency).guard(api, overloaded)))
+	admitted := newAdmission(s.TargetLatency)
+	mux.Handle("POST /v1/", observed(admitted.guard(api, overloaded)))
 	mux.Handle("GET /v1/openapi.json", s.route(func(*http.Request) (any, error) { return openAPI() }))
+	mux.Handle("POST /v1/transfers", observed(admitted.guard(post(s, s.transfer), overloaded)))
 	mux.Handle("POST /accounts", observed(post(s, s.open)))
 	mux.Handle("POST /accounts/deposits", observed(post(s, s.deposit)))
 	mux.Handle("POST /accounts/withdrawals", observed(post(s, s.withdraw)))

@@ -24,7 +24,10 @@ func (s *Service) listEntries(ctx context.Context, tx *sql.Tx, written []replica
 }
 
 func outboxItems(id string, a core.Account) (items []outbox.Item) {
-	for _, e := range a.Entries() {
+	for _, e := range core.EntriesOf(id, a) {
+		if e.Transfer != nil { // It is booked even if it is older than the books.
+			e.AtMS = outbox.Always
+		}
 		if !e.Imported {
 			items = append(items, outbox.Item{Merchant: e.Merchant, ID: e.ID, Account: id, AtMS: e.AtMS})
 		}
@@ -38,10 +41,7 @@ func (s *Service) deriveItems(ctx context.Context, fromMS, beforeMS int64) (page
 	if ids, page.NextMS, err = s.accounts.PostedTo(ctx, fromMS, beforeMS); err != nil {
 		return page, err
 	}
-	ids = slices.DeleteFunc(ids, func(id string) bool {
-		kind, _, _ := core.SplitID(id)
-		return kind != core.KindOrder
-	})
+	ids = slices.DeleteFunc(ids, func(id string) bool { return !isListed(id) })
 	if len(ids) == 0 {
 		return page, nil
 	}
@@ -87,7 +87,9 @@ func (s *Service) DurableEntries(ctx context.Context, items []outbox.Item) ([]co
 	if err != nil {
 		return nil, err
 	}
-	return s.keepDurable(ctx, entries)
+	isGlobal := func(e core.Entry) bool { return e.Transfer != nil }
+	durable, err := s.keepDurable(ctx, slices.DeleteFunc(slices.Clone(entries), isGlobal))
+	return append(durable, slices.DeleteFunc(entries, func(e core.Entry) bool { return !isGlobal(e) })...), err
 }
 
 // Entries reads the items' entries from this region's database. The items must be from one outbox.
@@ -111,7 +113,7 @@ func (s *Service) Entries(ctx context.Context, items []outbox.Item) ([]core.Entr
 		if order.Err != nil {
 			s.log.Warn("an order cannot be booked; run lockstep drift run", "account", item.Account, "err", order.Err)
 		}
-		for _, e := range order.State.Entries() {
+		for _, e := range core.EntriesOf(item.Account, order.State) {
 			if e.ID == item.ID && e.Merchant == item.Merchant {
 				entries = append(entries, e)
 			}

@@ -20,6 +20,17 @@ func post[T any](s *Service, f func(context.Context, T) (any, error)) http.Handl
 		if err != nil {
 			return nil, err
 		}
-		return f(r.Context(), body)
+		return f(context.WithValue(r.Context(), requestKey{}, r), body)
 	})
+}
+
+type requestKey struct{}
+
+// senderOf names the sender of a request that post serves.
+func (s *Service) senderOf(ctx context.Context) string {
+	r, isRequest := ctx.Value(requestKey{}).(*http.Request)
+	if !isRequest || s.options.SenderOf == nil {
+		return "unknown"
+	}
+	return s.options.SenderOf(r)
 }

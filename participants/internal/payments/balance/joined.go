@@ -4,10 +4,12 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"strings"
 
 	"github.com/lockstep-tx/lockstep/coordinator/api/client"
 	"github.com/lockstep-tx/lockstep/participants/internal/outbox"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/core"
+	"github.com/lockstep-tx/lockstep/participants/inventory"
 	"github.com/lockstep-tx/lockstep/participants/payment"
 	"github.com/lockstep-tx/lockstep/participants/replicated"
 )
@@ -38,14 +40,29 @@ func (s *Service) readAtItsHome(ctx context.Context, id string) (core.Snapshot, 
 	return v[id], asProblem(cmp.Or(err, v[id].Stale), id)
 }
 
-// IsJoined reports whether the deployment has switched to the data format JoinedFormat.
-func (s *Service) IsJoined(ctx context.Context) (bool, error) {
+// HasFormat reports whether the deployment has switched to a data format.
+func (s *Service) HasFormat(ctx context.Context, format int) (bool, error) {
 	id := core.AccountID(core.KindMerchant, "", "any")
 	v, err := s.load(ctx, id)
 	if err != nil || v[id].Region == "" {
 		return false, cmp.Or(err, v[id].Stale)
 	}
-	return v[id].Format >= core.JoinedFormat, nil
+	return v[id].Format >= format, nil
+}
+
+// checkName lets an account that an older release has opened answer its repeats and reversals.
+func (s *Service) checkName(ctx context.Context, merchant string) error {
+	if s.options.CheckName == nil {
+		return nil
+	}
+	refusal := s.options.CheckName(merchant)
+	if refusal == nil {
+		return nil
+	}
+	if currency, _, err := s.Income(ctx, merchant); err != nil || currency != "" {
+		return err
+	}
+	return refusal
 }
 
 // HasPayments reports whether this region knows a paid order.
@@ -56,7 +73,7 @@ func (s *Service) HasPayments(ctx context.Context) (bool, error) {
 
 // OpenMerchant opens a merchant's account, unless it is open in any currency. It returns the account's currency.
 func (s *Service) OpenMerchant(ctx context.Context, id, currency string) (string, error) {
-	in := openRequest{target{core.KindMerchant, id}, core.Opening{Currency: currency}}
+	in := openRequest{target: target{core.KindMerchant, id}, Opening: core.Opening{Currency: currency}}
 	merchant, err := s.readAtItsHome(ctx, in.account())
 	if err == nil && merchant.Opening() == nil {
 		_, err = s.open(ctx, in)
@@ -99,14 +116,44 @@ func (s *Service) CheckTopUp(ctx context.Context, buyer, currency string, amount
 
 // CheckReservation returns a problem unless a channel payment may name a reservation's id. Its claim checks that the reservation is open.
 func (s *Service) CheckReservation(ctx context.Context, merchant, orderNo, id string) error {
-	if want := payment.OrderID(merchant, orderNo); id != want {
-		return core.InvalidProblem("order", "the reservation of this merchant and order_no has the id %s", want)
+	own := payment.OrderID(merchant, orderNo)
+	unknown := core.InvalidProblem("order", "the merchant has no such reservation; that of this order_no would have the id %s", own)
+	if ref, ok := strings.CutPrefix(id, core.OrderPrefix); !ok || !refPattern.MatchString(ref) {
+		return unknown
 	}
+	switch order, err := s.readAtItsHome(ctx, core.ReservationAccount(merchant, id)); {
+	case err != nil:
+		return err
+	case order.Order() == nil && order.Missing(nil) != nil:
+		return order.Missing(nil)
+	case id == own:
+		return order.RequireFormat(core.ExtendedFormat, "order", "this field")
+	case order.Order() == nil:
+		return unknown
+	default:
+		return order.RequireFormat(core.AuditedFormat, "order", "the reservation of another order_no")
+	}
+}
+
+// CheckUnreserved returns a problem if an order number has a reservation.
+func (s *Service) CheckUnreserved(ctx context.Context, merchant, orderNo string) error {
 	order, err := s.readAtItsHome(ctx, core.OrderID(merchant, orderNo))
-	if err == nil && order.Order() == nil {
-		err = asProblem(order.Missing(nil), "")
+	if err == nil && order.HasReservation() {
+		return core.ErrOrderReserved.Problem("")
 	}
-	return cmp.Or(err, order.RequireExtendedFormat("order", "this field"))
+	return err
+}
+
+// ReservedItems returns the articles of orders whose reservations are not released, from this region's database.
+func (s *Service) ReservedItems(ctx context.Context, orders []string) (map[string][]inventory.Item, error) {
+	found, err := s.readLocally(ctx, orders)
+	items := map[string][]inventory.Item{}
+	for id, order := range found {
+		if order.State.HasReservation() {
+			items[id] = order.State.Order().Items
+		}
+	}
+	return items, err
 }
 
 // StakeBranches returns the branches that change a channel payment's stake in this service.

@@ -10,6 +10,7 @@ import (
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/core"
 	"github.com/lockstep-tx/lockstep/participants/money"
+	"github.com/lockstep-tx/lockstep/participants/payment"
 )
 
 // This file serves the routes that open and change buyers, merchants and articles.
@@ -48,9 +49,21 @@ func checkAmount(field string, amount, least int64) error {
 	return nil
 }
 
+const maxReasonBytes = 200
+
+// serveAuthored records the request's sender with the money that it moves.
+func (s *Service) serveAuthored(ctx context.Context, reason string, intent core.Intent) error {
+	if reason = strings.TrimSpace(reason); reason != "" && barrier.CheckID("reason", reason, maxReasonBytes) != nil {
+		return core.InvalidProblem("reason", "it must have at most %d bytes of UTF-8, without control characters", maxReasonBytes)
+	}
+	_, err := serve[any](ctx, s, "", core.Authored(intent, s.senderOf(ctx), reason))
+	return err
+}
+
 type openRequest struct {
 	target
 	core.Opening
+	Reason string `json:"reason"`
 }
 
 func (s *Service) open(ctx context.Context, in openRequest) (any, error) {
@@ -65,21 +78,26 @@ func (s *Service) open(ctx context.Context, in openRequest) (any, error) {
 		return nil, core.InvalidProblem("balance", "a merchant starts with no balance")
 	case in.Kind == core.KindArticle:
 		in.Currency = ""
+	case in.Kind == core.KindMerchant:
+		if err := s.checkName(ctx, in.ID); err != nil {
+			return nil, err
+		}
 	}
-	return serve[any](ctx, s, "", core.Open(in.Kind, in.ID, in.Currency, in.Balance))
+	return nil, s.serveAuthored(ctx, in.Reason, core.Open(in.Kind, in.ID, in.Currency, in.Balance))
 }
 
 type depositRequest struct {
 	target
 	DepositNo string `json:"deposit_no"`
 	Amount    int64  `json:"amount"`
+	Reason    string `json:"reason"`
 }
 
 func (s *Service) deposit(ctx context.Context, in depositRequest) (any, error) {
 	if err := errors.Join(in.check(core.KindBuyer, core.KindArticle), checkID("deposit_no", in.DepositNo), checkAmount("amount", in.Amount, 1)); err != nil {
 		return nil, err
 	}
-	return serve[any](ctx, s, "", core.Deposit(in.Kind, in.ID, in.DepositNo, in.Amount))
+	return nil, s.serveAuthored(ctx, in.Reason, core.Deposit(in.Kind, in.ID, in.DepositNo, in.Amount))
 }
 
 type withdrawalRequest struct {
@@ -87,13 +105,47 @@ type withdrawalRequest struct {
 	WithdrawalNo string `json:"withdrawal_no"`
 	Amount       int64  `json:"amount"`
 	Correction   bool   `json:"correction"`
+	Reason       string `json:"reason"`
 }
 
 func (s *Service) withdraw(ctx context.Context, in withdrawalRequest) (any, error) {
 	if err := errors.Join(in.check(core.KindBuyer, core.KindArticle), checkID("withdrawal_no", in.WithdrawalNo), checkAmount("amount", in.Amount, 1)); err != nil {
 		return nil, err
 	}
-	return serve[any](ctx, s, "", core.Withdrawal{Account: in.account(), Number: in.WithdrawalNo, Amount: in.Amount, Correction: in.Correction})
+	return nil, s.serveAuthored(ctx, in.Reason, core.Withdrawal{Account: in.account(), Number: in.WithdrawalNo, Amount: in.Amount, Correction: in.Correction})
+}
+
+type transferRequest struct {
+	From       string        `json:"from"`
+	To         string        `json:"to"`
+	TransferNo string        `json:"transfer_no"`
+	Amount     int64         `json:"amount"`
+	Currency   string        `json:"currency"`
+	Reason     string        `json:"reason,omitempty"`
+	Risk       *payment.Risk `json:"risk,omitempty"`
+}
+
+func (s *Service) transfer(ctx context.Context, in transferRequest) (any, error) {
+	in.Currency = cmp.Or(in.Currency, money.DefaultCurrency)
+	err := errors.Join(checkID("from", in.From), checkID("to", in.To), checkID("transfer_no", in.TransferNo), checkAmount("amount", in.Amount, 1))
+	if err == nil && in.Risk != nil {
+		err = in.Risk.Normalize()
+	}
+	switch {
+	case err != nil:
+		return nil, err
+	case in.From == in.To:
+		return nil, core.InvalidProblem("to", "it must be another buyer")
+	case money.CheckCurrency(in.Currency) != nil:
+		return nil, core.InvalidProblem("currency", money.CurrencyWanted)
+	}
+	err = s.serveAuthored(ctx, in.Reason, core.Withdrawal{
+		Account: target{core.KindBuyer, in.From}.account(), To: in.To, Number: in.TransferNo, Amount: in.Amount, Currency: in.Currency, Risk: in.Risk,
+	})
+	if refusal, ok := errors.AsType[*payment.Problem](err); ok && refusal.Field == "buyer" {
+		refusal.Field = "" // It may be either buyer.
+	}
+	return in, err
 }
 
 type statusRequest struct {
@@ -113,6 +165,7 @@ func (s *Service) setStatus(ctx context.Context, in statusRequest) (any, error) 
 			return nil, err
 		}
 	}
+	s.log.Info("a buyer's status is being set", "buyer", in.ID, "status", in.Status, "by", s.senderOf(ctx))
 	return handle(ctx, s, "", func(ctx context.Context, p *pass) (any, error) {
 		buyer, err := p.read(ctx, core.AccountID(core.KindBuyer, "", in.ID))
 		if err != nil {

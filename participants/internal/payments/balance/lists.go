@@ -63,7 +63,19 @@ func itemsOf(id string, a core.Account) (items []listing.Item) {
 		items = append(items, listing.Item{Account: id, Name: m.ID, AtMS: atMS, Class: listing.Moved, Merchant: m.Merchant, Buyer: buyer, Movement: &m})
 	}
 	for _, t := range a.Transfers() {
-		moved(t.Buyer, t.AtMS, listing.Movement{ID: t.ID, Type: t.Type, Amount: t.Amount, Number: t.Number})
+		m := listing.Movement{ID: t.ID, Type: t.Type, Amount: t.Amount, Number: t.Number, Other: t.To}
+		if t.Author != nil {
+			m.By, m.Reason = t.Author.By, t.Author.Reason
+		}
+		if t.Type != core.TransferOpening { // The history takes that from the buyer.
+			moved(t.Buyer, t.AtMS, m)
+		}
+		if t.To != "" {
+			m.ID, m.Amount, m.Other = t.ID+"-in", -t.Amount, t.Buyer
+			moved(t.To, t.AtMS, m)
+		} else if t.Author != nil {
+			items = append(items, listing.ItemOf(id, actionOf(t)))
+		}
 	}
 	for _, e := range a.Entries() {
 		m := listing.Movement{ID: e.ID, Type: "payment", Amount: -e.Amount, Currency: e.Currency, Merchant: e.Merchant, Payment: e.Payment, OrderNo: e.OrderNo}
@@ -92,6 +104,14 @@ func itemsOf(id string, a core.Account) (items []listing.Item) {
 		}
 	}
 	return append(items, listed)
+}
+
+func actionOf(t core.Transfer) accounting.Action {
+	return accounting.Action{
+		ID: t.ID, Type: "balance." + t.Type, Author: accounting.Author{By: t.Author.By, Reason: t.Author.Reason, At: timeOf(t.AtMS)},
+		Buyer: t.Buyer, Number: t.Number, Amount: t.Amount, Currency: t.Author.Currency,
+		Old: accounting.Values{"balance": t.Author.Before}, New: accounting.Values{"balance": t.Author.Before + t.Amount},
+	}
 }
 
 // Queries returns a query for each database that can have its items.
@@ -123,6 +143,8 @@ type Buyer struct {
 	Balance int64 `json:"balance"`
 	Frozen  int64 `json:"frozen"`
 	Points  int64 `json:"points"`
+	// Debt is a negative Balance without its sign.
+	Debt int64 `json:"debt,omitempty"`
 }
 
 // Buyer reads a buyer in its home.
@@ -132,7 +154,7 @@ func (s *Service) Buyer(ctx context.Context, id string) (*Buyer, error) {
 		return nil, err
 	}
 	status, _ := a.Status()
-	return &Buyer{id, status, a.Opening().Currency, a.Available(), a.Held, a.Points}, nil
+	return &Buyer{id, status, a.Opening().Currency, a.Available(), a.Held, a.Points, max(0, -a.Available())}, nil
 }
 
 // BuyersOpening never changes, so the replica answers if the home is unavailable.

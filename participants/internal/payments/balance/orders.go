@@ -1,6 +1,7 @@
 package balance
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/core"
@@ -9,8 +10,13 @@ import (
 
 // PreOrder implements payment.Backend.
 func (s *Service) PreOrder(ctx context.Context, in payment.OrderRequest, idempotencyKey string) (*payment.Order, error) {
-	if err := in.Check(idempotencyKey); err != nil {
+	if err := cmp.Or(in.Check(idempotencyKey), s.checkName(ctx, in.Merchant)); err != nil {
 		return nil, err
+	}
+	if s.options.CheckReserve != nil {
+		if err := s.options.CheckReserve(context.WithoutCancel(ctx), in.Merchant, in.OrderNo); err != nil {
+			return nil, err
+		}
 	}
 	return serveOrder[*payment.Order](ctx, s, "", core.OrderID(in.Merchant, in.OrderNo), core.Reserve{OrderRequest: in, Key: idempotencyKey})
 }

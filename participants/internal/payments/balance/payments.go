@@ -15,8 +15,14 @@ func (s *Service) Pay(ctx context.Context, in payment.Request, idempotencyKey st
 	if err := in.CheckWithOptionalItems(idempotencyKey); err != nil {
 		return nil, err
 	}
+	if err := s.checkName(ctx, in.Merchant); err != nil {
+		return nil, err
+	}
 	id := core.OrderID(in.Merchant, in.OrderNo)
 	p, err := serveOrder[*payment.Payment](ctx, s, id, id, core.Pay{Request: in, Key: idempotencyKey, Prefetch: s.usesToRead(in)})
+	if err == nil && p.State == payment.Paid && p.Reason == payment.ReversalDone {
+		return nil, core.Refusal(p.Reason).Problem(id)
+	}
 	if err == nil && p.Reason == "wrong_currency" {
 		p.Detail = s.describeCurrencies(ctx, in)
 	}
@@ -106,6 +112,9 @@ func (s *Service) Refusals(ctx context.Context, id string) ([]payment.Refusal, e
 
 // List implements payment.Backend. It reads this region's replicas.
 func (s *Service) List(ctx context.Context, f payment.Filter) (all []*payment.Payment, err error) {
+	if err := s.checkName(ctx, f.Merchant); err != nil {
+		return nil, err
+	}
 	if f.OrderNo != "" {
 		return s.listByOrderNo(ctx, f)
 	}

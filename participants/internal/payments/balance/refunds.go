@@ -1,6 +1,7 @@
 package balance
 
 import (
+	"cmp"
 	"context"
 	"errors"
 
@@ -36,7 +37,7 @@ func (s *Service) Refunds(ctx context.Context, id string) ([]*payment.Refund, er
 
 // Reverse implements payment.Backend.
 func (s *Service) Reverse(ctx context.Context, in payment.ReversalRequest) (*payment.Reversal, error) {
-	if err := in.Check(); err != nil {
+	if err := cmp.Or(in.Check(), s.checkName(ctx, in.Merchant)); err != nil {
 		return nil, err
 	}
 	id := core.OrderID(in.Merchant, in.OrderNo)
@@ -48,6 +49,10 @@ func (s *Service) Reverse(ctx context.Context, in payment.ReversalRequest) (*pay
 		if err != nil {
 			return nil, err
 		}
-		return run[*payment.Reversal](ctx, p, core.Reverse{ReversalRequest: in})
+		made, err := run[*payment.Reversal](ctx, p, core.Reverse{ReversalRequest: in})
+		if errors.Is(err, core.Refusal("duplicate_refund")) {
+			return nil, payment.NewProblem("duplicate_refund", "reversal_no", "a refund of the order has this number; use another")
+		}
+		return made, err
 	})
 }

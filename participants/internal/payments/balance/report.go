@@ -176,7 +176,7 @@ func (r *report) fault(format string, args ...any) {
 func (r *report) add(id string, a core.Account) {
 	kind, ref, owner := core.SplitID(id)
 	r.Open += a.Holds + int64(len(a.Pending))
-	if a.Available() < 0 || a.Reserved < 0 {
+	if a.Available() < -a.ChargedBack || a.Reserved < 0 {
 		r.fault("%s %s is overdrawn: %s available, %d reserved", kind, owner, amountOf(a.Available(), a), a.Reserved)
 	}
 	if len(a.Events.Where(func(e core.Event) bool { return e.Open != nil && *e.Open != *a.Opening() })) > 0 {
@@ -328,6 +328,9 @@ func currencyOf(id string, a core.Account) map[string]string {
 // days sums a merchant's payments and refunds by UTC day, newest first.
 func (s *Service) days(ctx context.Context, merchantID string) (any, error) {
 	const maxDays = 366
+	if err := s.checkName(ctx, merchantID); err != nil {
+		return nil, err
+	}
 	byDay, answer := map[int]merchant.Day{}, map[string]any{"method": "balance"}
 	err := s.scan(ctx, "kind = ? AND owner = ?", []any{core.KindOrder, merchantID}, func(_ string, order core.Account) {
 		for _, o := range order.Outcomes() {

@@ -8,9 +8,11 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/participants/internal/jsonapi"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/accounting"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/problem"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/settings"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/store"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/trail"
 )
 
 // adoption is an operator's confirmation that a merchant's earlier balance income is still owed. While it is not done,
@@ -32,27 +34,30 @@ func (a *adoption) Due(updated time.Time) time.Time {
 }
 
 // PostAdoption serves POST /merchants/{id}/earlier-income.
-func (s *Keeper) PostAdoption(r *http.Request) (any, error) {
+func (s *Keeper) PostAdoption(r *http.Request, name string) (any, error) {
 	in, err := jsonapi.Decode[struct {
 		Reason string `json:"reason"`
 	}](r.Body)
 	if err := cmp.Or(err, problem.CheckText("reason", strings.TrimSpace(in.Reason), 1, 200)); err != nil {
 		return nil, err
 	}
-	name := r.PathValue("id")
 	if err := problem.CheckText("id", name, 1, 64); err != nil {
 		return nil, err
 	}
 	if currency, _, err := s.Balances.Income(r.Context(), name); currency == "" || err != nil {
 		return nil, cmp.Or(err, problem.NotFound("the balance account of merchant", name))
 	}
-	confirmed, err := store.Update(r.Context(), s.Store, store.ID(store.KindAdoption, "", settings.MerchantID(name)), func(a *adoption) error {
-		if a.Merchant == "" { // The first confirmation is the audit.
+	confirmed, err := trail.Update(r.Context(), s.Store, store.ID(store.KindAdoption, "", settings.MerchantID(name)), func(a *adoption) *accounting.Action {
+		record := &accounting.Action{
+			Type: "income.adopted", Merchant: settings.MerchantID(name), Author: accounting.Author{By: problem.OperatorOf(r), Reason: in.Reason, At: s.Store.Clock()},
+			Old: accounting.Values{"adopted": a.Merchant != ""}, New: accounting.Values{"adopted": true},
+		}
+		if a.Merchant == "" {
 			*a = adoption{Merchant: name, By: problem.OperatorOf(r), Reason: in.Reason, At: s.Store.Clock()}
 		}
 		a.After = ""
 		a.Done = false
-		return nil
+		return record
 	})
 	if err != nil {
 		return nil, err

@@ -17,11 +17,13 @@ type Backlog struct {
 	OldestMS int64
 	// Payments and Refunds are the amounts by currency.
 	Payments, Refunds map[string]int64
+	// ToBuyers is what booking them will add to the account buyers. It includes deposits and withdrawals.
+	ToBuyers map[string]int64
 }
 
 // Backlog reads at most bookingPage entries of each outbox, so it understates a longer backlog. It changes nothing.
 func (s *Keeper) Backlog(ctx context.Context) (Backlog, error) {
-	b := Backlog{Payments: map[string]int64{}, Refunds: map[string]int64{}}
+	b := Backlog{Payments: map[string]int64{}, Refunds: map[string]int64{}, ToBuyers: map[string]int64{}}
 	sinceMS, ok, err := s.Since(ctx)
 	if !ok {
 		return b, err
@@ -42,7 +44,11 @@ func (s *Keeper) Backlog(ctx context.Context) (Backlog, error) {
 		}
 		entries, err := s.Balances.Entries(ctx, items)
 		for _, e := range entries {
-			b.add(e.Charge != "", e.Currency, e.Amount)
+			b.OldestMS = min(b.OldestMS, e.AtMS)
+			b.ToBuyers[e.Currency] += e.ToBuyers()
+			if e.Transfer == nil {
+				b.add(e.Charge != "", e.Currency, e.Amount)
+			}
 		}
 		return err
 	})

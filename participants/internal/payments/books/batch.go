@@ -11,8 +11,8 @@ import (
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/store"
 )
 
-// Batch is a numbered part of a merchant's history. It never changes. Its Legs are the postings of its balance payments and refunds;
-// a channel payment has its own.
+// Batch is a numbered part of a merchant's history. It never changes. Its Legs are the postings of its entries,
+// except that a channel payment has its own.
 type Batch struct {
 	// Before counts the messages of the earlier batches.
 	Before   int64              `json:"before,omitempty"`
@@ -20,6 +20,8 @@ type Batch struct {
 	Legs     []accounting.Leg   `json:"legs,omitempty"`
 	// Days has the business days of the balance payments and refunds, by the position from which each applies. Older releases wrote none.
 	Days map[int]string `json:"days,omitempty"`
+	// Manual describes the entries that are no payment or refund, by position.
+	Manual map[int]*Manual `json:"manual,omitempty"`
 }
 
 func daysOf(entries []entry) map[int]string {
@@ -32,30 +34,47 @@ func daysOf(entries []entry) map[int]string {
 	return days
 }
 
-// balanceEntries returns the balance payments and refunds of a batch that was written at a time.
-func (b Batch) balanceEntries(createdMS int64) (all []accounting.Entry) {
+// Entries returns what a batch has posted. It was written at a time.
+func (b Batch) Entries(createdMS int64) (all []accounting.Entry) {
 	var day string
 	for i, m := range b.Messages {
-		if day = cmp.Or(b.Days[i], day); m.Method != accounting.Balance {
-			continue
-		}
-		line := accounting.Line{Channel: accounting.Balance, Currency: m.Currency, SettlementCurrency: m.Currency, Fees: m.Fee}
-		if m.Type == messages.TypePaid {
-			line.Payments, line.Amount, line.Gross = 1, m.Amount, m.Amount
-		} else {
-			line.Refunds, line.RefundAmount, line.Refunded = 1, m.Amount, m.Amount
-		}
-		line.Net = line.Gross - line.Fees - line.Refunded
+		day = cmp.Or(b.Days[i], day)
 		dayMS := m.AtMS
 		if m.Earlier {
 			dayMS = createdMS
 		}
-		all = append(all, accounting.Entry{
-			ID: m.ID, Type: m.Type, Method: accounting.Balance, Payment: m.Payment, OrderNo: m.OrderNo, RefundNo: m.RefundNo, AtMS: m.AtMS, Line: line,
-			Day: day, DayMS: dayMS, OtherDayMS: dayMS, PostedMS: createdMS, LatestMS: createdMS,
-		})
+		e := accounting.Entry{
+			ID: m.ID, Type: m.Type, Method: string(m.Method), Payment: m.Payment, OrderNo: m.OrderNo, RefundNo: m.RefundNo, AtMS: m.AtMS,
+			Day: day, DayMS: dayMS, OtherDayMS: dayMS, PostedMS: createdMS, LatestMS: createdMS, Batched: true,
+			Merchant: m.Merchant, Buyer: m.Buyer, Number: m.Number, FeeVersion: m.FeeVersion,
+		}
+		switch manual := b.Manual[i]; {
+		case manual != nil:
+			e.Line, e.Legs, e.Author, e.Rate = manual.Line, manual.Legs, manual.Author, manual.Rate
+		case m.Method == accounting.Balance:
+			e.Line, e.Legs = balancePosting(m)
+			e.Rate = "1"
+		default:
+			continue
+		}
+		all = append(all, e)
 	}
 	return all
+}
+
+func balancePosting(m messages.Message) (accounting.Line, []accounting.Leg) {
+	line := accounting.Line{Channel: accounting.Balance, Currency: m.Currency, SettlementCurrency: m.Currency, Fees: m.Fee}
+	if m.Type == messages.TypePaid {
+		line.Payments, line.Amount, line.Gross = 1, m.Amount, m.Amount
+	} else {
+		line.Refunds, line.RefundAmount, line.Refunded = 1, m.Amount, m.Amount
+	}
+	line.Net = line.Gross - line.Fees - line.Refunded
+	return line, []accounting.Leg{
+		{Account: accounting.Buyers, Currency: m.Currency, Amount: line.Refunded - line.Gross},
+		{Account: accounting.Merchant, Currency: m.Currency, Amount: line.Net},
+		{Account: accounting.Fees, Currency: m.Currency, Amount: line.Fees},
+	}
 }
 
 // Index implements store.Index. It derives nothing from a damaged document, whose checksum makes drift report it.

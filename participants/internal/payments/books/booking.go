@@ -17,7 +17,6 @@ import (
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/settings"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/store"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/tasks"
-	"github.com/lockstep-tx/lockstep/participants/money"
 	"github.com/lockstep-tx/lockstep/participants/mutant"
 	"github.com/lockstep-tx/lockstep/region/storecheck"
 )
@@ -68,11 +67,25 @@ type ledger struct {
 	afterOlder accounting.Counters
 }
 
+// open takes the stored book.
+func (l *ledger) open(stored store.Account) (err error) {
+	l.account = stored
+	l.booked = l.account.Counters[counterEntries]
+	l.batches = l.account.Counters[counterBatches]
+	if untracked := l.batches - l.account.Counters[counterTracked]; untracked != 0 {
+		l.afterOlder = accounting.Counters(l.account.Counters).DistrustUnbooked()
+		l.afterOlder[counterTracked] = untracked
+	}
+	l.head, err = store.Decode[book](stored)
+	return err
+}
+
 // entry is a message with the change to the book that it still needs.
 type entry struct {
 	messages.Message
 	posting accounting.Counters
 	income  int64
+	manual  *Manual
 }
 
 // BookOnce goes through the outboxes, and returns the pause before the next round.
@@ -161,17 +174,9 @@ func (s *Keeper) openLedgers(ctx context.Context, page []outbox.Item) (map[strin
 	want := map[string]int64{}
 	for _, l := range ledgers {
 		reading := found[store.BookAccount(l.id)]
-		l.account = reading.State
-		l.head, err = store.Decode[book](l.account)
-		if err = errors.Join(err, reading.Err); err != nil {
+		if err := errors.Join(l.open(reading.State), reading.Err); err != nil {
 			s.Log.Warn("a merchant's book cannot be read; run lockstep drift run", "merchant", l.name, "err", err)
 			continue
-		}
-		l.booked = l.account.Counters[counterEntries]
-		l.batches = l.account.Counters[counterBatches]
-		if untracked := l.batches - l.account.Counters[counterTracked]; untracked != 0 {
-			l.afterOlder = accounting.Counters(l.account.Counters).DistrustUnbooked()
-			l.afterOlder[counterTracked] = untracked
 		}
 		l.ready = reading.Home && l.account.Pending == 0 && l.account.Writes >= l.account.Version
 		want[l.id] = l.batches
@@ -311,7 +316,11 @@ func (s *Keeper) batchChanges(c *settings.Settings, m *settings.Merchant, l *led
 	head := s.Store.Write(store.BookAccount(l.id), l.account, l.head)
 	posting := accounting.Counters{counterBatches: 1, counterTracked: 1, counterEntries: int64(n)}
 	posting.Add(l.afterOlder, 1)
-	for _, e := range l.entries[:n] {
+	b.Manual = map[int]*Manual{}
+	for i, e := range l.entries[:n] {
+		if e.manual != nil {
+			b.Manual[i] = e.manual
+		}
 		posting.Add(e.posting, 1)
 		posting[counterIncome] += e.income
 	}
@@ -322,13 +331,4 @@ func (s *Keeper) batchChanges(c *settings.Settings, m *settings.Merchant, l *led
 		changes = append(changes, s.Store.Write(d.Account(l.id), store.Account{}, d))
 	}
 	return changes
-}
-
-// addDefaultMerchant gives a merchant that has only a balance account a record without fees or keys, so that it is settled.
-func (s *Keeper) addDefaultMerchant(ctx context.Context, name, currency string) (*settings.Merchant, error) {
-	if accounting.CheckCurrency(currency) != nil { // Balance payments are settled in their own currency anyway.
-		currency = money.DefaultCurrency
-	}
-	m := settings.DefaultMerchant(name, currency)
-	return m, s.Store.Commit(ctx, s.Store.Write(store.MerchantAccount(settings.MerchantID(name)), store.Account{}, m))
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/messages"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/settings"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/store"
+	"github.com/lockstep-tx/lockstep/participants/inventory"
 	"github.com/lockstep-tx/lockstep/participants/replicated"
 )
 
@@ -38,6 +39,8 @@ type Keeper struct {
 	Since func(context.Context) (fromMS int64, ok bool, _ error)
 	// CheckStores fails unless this region's databases are current. An outdated list would book an entry again.
 	CheckStores func(context.Context) error
+	// Comparisons returns what day end has compared. It is nil in the command gateway.
+	Comparisons func(*settings.Settings) FindGap
 	// Notify sends the notices that are due, and returns their new states.
 	Notify func(context.Context, messages.Notices) (messages.Notices, error)
 	// Booked, if not nil, receives the messages of each batch that this process has committed.
@@ -73,6 +76,8 @@ type Documents interface {
 type Terms interface {
 	Current(ctx context.Context) (*settings.Settings, error)
 	Merchant(ctx context.Context, id string) (*settings.Merchant, error)
+	History(ctx context.Context, id string, fromMS int64) (settings.History, error)
+	AddDefaultMerchant(ctx context.Context, name, currency string) error
 	FetchMerchant(ctx context.Context, id string) (*settings.Merchant, error)
 }
 
@@ -81,6 +86,9 @@ type BalanceEntries interface {
 	Entries(ctx context.Context, items []outbox.Item) ([]core.Entry, error)
 	DurableEntries(ctx context.Context, items []outbox.Item) ([]core.Entry, error)
 	Relist(ctx context.Context, merchant, after string) (ids []string, next string, _ error)
+	ReservedItems(ctx context.Context, orders []string) (map[string][]inventory.Item, error)
+	Unposted(ctx context.Context) (sums map[string]int64, hasImports bool, _ error)
+	EachEntry(ctx context.Context, visit func([]core.Entry) error) error
 	Income(ctx context.Context, id string) (currency string, net int64, _ error)
 }
 
@@ -101,10 +109,12 @@ type Totals struct {
 	Balances map[string]map[string]int64
 	// Income is the booked balance payments less their refunds.
 	Income int64
+	// Hold is nil unless payouts are held.
+	Hold *accounting.Author
 }
 
 // Totals is empty for a merchant without a book.
 func (s *Keeper) Totals(ctx context.Context, merchant string) (Totals, error) {
 	head, a, err := store.Load[book](ctx, s.Store, store.BookAccount(merchant))
-	return Totals{head.LastCycle, accounting.Counters(a.Counters).Balances(), a.Counters[counterIncome]}, err
+	return Totals{head.LastCycle, accounting.Counters(a.Counters).Balances(), a.Counters[counterIncome], head.Hold}, err
 }

@@ -69,7 +69,7 @@ func (c cut) closes(e candidate, zone *settings.Settings) guess {
 		ofItsDays.sure = ofItsDays.yes == (zone.Day(time.UnixMilli(e.OtherDayMS)) <= c.cycle)
 	}
 	inTheBook := guess{e.PostedMS <= c.atMS, e.LatestMS+commitMarginMS < c.atMS || e.PostedMS-commitMarginMS > c.atMS}
-	if c.counted && e.Method == accounting.Balance || c.needsBatch(e.Entry) {
+	if c.counted && e.Batched || c.needsBatch(e.Entry) {
 		inTheBook = guess{e.batch > 0 && e.batch <= c.batches, true}
 	}
 	return ofItsDays.and(inTheBook)

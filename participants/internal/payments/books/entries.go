@@ -3,7 +3,9 @@ package books
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -12,6 +14,7 @@ import (
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/core"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/messages"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/settings"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/store"
 )
 
 // This file turns the items of an outbox into entries. An item that fails stays listed and holds up no other.
@@ -42,14 +45,52 @@ func (s *Keeper) addChannelEntries(ctx context.Context, ledgers map[string]*ledg
 			}
 		}
 	}
+	for _, l := range ledgers {
+		if err := s.addItems(ctx, l.entries); err != nil {
+			l.entries = nil
+			failure = cmp.Or(failure, fmt.Errorf("read the reservations of %q: %w", l.name, err))
+		}
+	}
 	return failure
+}
+
+// addItems gives channel payments the articles that they have sold.
+func (s *Keeper) addItems(ctx context.Context, entries []entry) error {
+	orders := map[int]string{}
+	for i, e := range entries {
+		switch isSale := e.TopUp == "" && (e.Type == messages.TypePaid || e.Type == "payment.booked"); {
+		case isSale && e.Order != "":
+			orders[i] = core.ReservationAccount(e.Merchant, e.Order)
+		case isSale:
+			orders[i] = core.OrderID(e.Merchant, e.OrderNo)
+		}
+	}
+	items, err := s.Balances.ReservedItems(ctx, slices.Collect(maps.Values(orders)))
+	for i, order := range orders {
+		entries[i].Items = items[order]
+	}
+	return err
 }
 
 func (s *Keeper) addBalanceEntries(ctx context.Context, sinceMS int64, c *settings.Settings, ledgers map[string]*ledger, items []outbox.Item) error {
 	durable, failure := s.Balances.DurableEntries(ctx, items)
+	slices.SortStableFunc(durable, func(a, b core.Entry) int { return cmp.Compare(a.AtMS, b.AtMS) })
+	histories := map[*ledger]settings.History{}
 	for _, e := range durable {
 		l := ledgers[e.Merchant]
-		priced, err := s.price(ctx, c, l.id, e, e.Imported || e.AtMS < sinceMS)
+		if e.Transfer != nil {
+			l.entries = append(l.entries, transferEntry(e))
+			continue
+		}
+		if _, isRead := histories[l]; !isRead {
+			history, err := s.historyFrom(ctx, l.id, e)
+			histories[l] = history
+			failure = cmp.Or(failure, err)
+		}
+		if len(histories[l]) == 0 {
+			continue
+		}
+		priced, err := s.price(ctx, c, histories[l].At(e.AtMS), e, e.Imported || e.AtMS < sinceMS)
 		if err != nil {
 			failure = cmp.Or(failure, fmt.Errorf("entry %s: %w", e.ID, err))
 			continue
@@ -59,15 +100,23 @@ func (s *Keeper) addBalanceEntries(ctx context.Context, sinceMS int64, c *settin
 	return failure
 }
 
+// historyFrom returns a merchant's settings since its oldest entry, or none while they are changing.
+// A merchant that has only a balance account gets settings without fees or keys, so that it is settled.
+func (s *Keeper) historyFrom(ctx context.Context, merchant string, oldest core.Entry) (settings.History, error) {
+	history, err := s.Settings.History(ctx, merchant, oldest.AtMS)
+	if err == nil && len(history) == 0 {
+		if err = s.Settings.AddDefaultMerchant(ctx, oldest.Merchant, oldest.Currency); err == nil {
+			history, err = s.Settings.History(ctx, merchant, oldest.AtMS)
+		}
+	}
+	if err != nil && !errors.Is(err, store.ErrConflict) {
+		return nil, fmt.Errorf("read the fees of %q: %w", oldest.Merchant, err)
+	}
+	return history, nil
+}
+
 // price returns the posting and the message of a balance payment or refund. Earlier income and duplicates carry no fee.
-func (s *Keeper) price(ctx context.Context, c *settings.Settings, merchant string, e core.Entry, earlier bool) (out entry, _ error) {
-	m, err := s.Settings.Merchant(ctx, merchant)
-	if err == nil && m == nil {
-		m, err = s.addDefaultMerchant(ctx, e.Merchant, e.Currency)
-	}
-	if err != nil {
-		return out, err
-	}
+func (s *Keeper) price(ctx context.Context, c *settings.Settings, m *settings.Merchant, e core.Entry, earlier bool) (out entry, err error) {
 	out.Message = messages.Message{Method: accounting.Balance, Buyer: e.Buyer, Items: e.Items, AtMS: e.AtMS, Earlier: earlier, Event: messages.Event{
 		ID: e.ID, Type: messages.TypePaid, Merchant: e.Merchant, Payment: e.Payment, OrderNo: e.OrderNo, RefundNo: e.RefundNo, Amount: e.Amount, Currency: e.Currency,
 	}}
@@ -83,6 +132,7 @@ func (s *Keeper) price(ctx context.Context, c *settings.Settings, merchant strin
 	if e.Charge == "" {
 		_, out.posting = sale.Paid(day)
 		out.Fee = sale.Terms.Fee
+		out.FeeVersion = m.Version
 		out.income = e.Amount
 		return out, nil
 	}

@@ -3,10 +3,10 @@ package books
 import (
 	"context"
 	"encoding/csv"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
-	"regexp"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/participants/internal/jsonapi"
@@ -35,6 +35,13 @@ type EntryView struct {
 	Fee                int64  `json:"fee"`
 	Net                int64  `json:"net"`
 	SettlementCurrency string `json:"settlement_currency"`
+	Rate               string `json:"rate,omitempty"`
+	ChannelNo          string `json:"channel_no,omitempty"`
+	ChannelReference   string `json:"channel_reference,omitempty"`
+	FeeVersion         int64  `json:"fee_version,omitempty"`
+	// AdjustmentNo and Reason are an adjustment's. The reason of a correction at day end is for operators only.
+	AdjustmentNo string `json:"adjustment_no,omitempty"`
+	Reason       string `json:"reason,omitempty"`
 }
 
 func (it *itemizer) view(e accounting.Entry) EntryView {
@@ -42,6 +49,10 @@ func (it *itemizer) view(e accounting.Entry) EntryView {
 	v := EntryView{
 		ID: e.ID, Type: e.Type, Method: e.Method, Channel: l.Channel, Payment: e.Payment, OrderNo: e.OrderNo, RefundNo: e.RefundNo,
 		Amount: l.Amount - l.RefundAmount, Currency: l.Currency, Gross: l.Gross - l.Refunded, Fee: l.Fees, Net: l.Net, SettlementCurrency: l.SettlementCurrency,
+		Rate: e.Rate, ChannelNo: e.ChannelNo, ChannelReference: e.ChannelReference, FeeVersion: e.FeeVersion, AdjustmentNo: e.Number,
+	}
+	if e.Batched {
+		v.Reason = e.Author.Reason
 	}
 	if e.AtMS != 0 {
 		v.At = time.UnixMilli(e.AtMS).In(it.zone.Location())
@@ -64,6 +75,7 @@ func (s *Keeper) GetEntries(r *http.Request, merchant string) (any, error) {
 		return nil, err
 	}
 	if format == "csv" {
+		it.omitsMark = r.URL.Query().Get("bom") == "false"
 		return jsonapi.Stream{ContentType: "text/csv; charset=utf-8", Write: it.writeCSV}, nil
 	}
 	return jsonapi.Stream{ContentType: "application/json", Write: it.writeJSON}, nil
@@ -85,10 +97,32 @@ func (it *itemizer) writeJSON(ctx context.Context, w io.Writer) error {
 	return err
 }
 
+// writeMark leaves a file of ASCII as older releases wrote it.
+func (it *itemizer) writeMark(ctx context.Context, w io.Writer) error {
+	if it.omitsMark {
+		return nil
+	}
+	needsMark := errors.New("a text is not ASCII")
+	err := it.each(ctx, func(e accounting.Entry) error {
+		if v := it.view(e); !isASCII(v.OrderNo + v.RefundNo + v.AdjustmentNo + v.Reason) {
+			return needsMark
+		}
+		return nil
+	})
+	if errors.Is(err, needsMark) || err == nil && !isASCII(it.st.MerchantName) {
+		_, err = io.WriteString(w, ByteOrderMark)
+	}
+	return err
+}
+
 // writeCSV ends with the carried amounts, so that the column net adds up to the payout of each currency.
 func (it *itemizer) writeCSV(ctx context.Context, w io.Writer) error {
-	out, merchant := csv.NewWriter(w), cell(it.st.MerchantName)
-	err := out.Write([]string{"merchant", "cycle", "type", "id", "at", "method", "channel", "payment", "order_no", "refund_no", "amount", "currency", "gross", "fee", "net", "settlement_currency"})
+	if err := it.writeMark(ctx, w); err != nil {
+		return err
+	}
+	out, merchant := csv.NewWriter(w), Cell(it.st.MerchantName)
+	err := out.Write([]string{"merchant", "cycle", "type", "id", "at", "method", "channel", "payment", "order_no", "refund_no", "amount", "currency", "gross", "fee", "net", "settlement_currency",
+		"rate", "channel_no", "channel_reference", "fee_version", "adjustment_no", "reason"})
 	if err != nil {
 		return err
 	}
@@ -99,8 +133,9 @@ func (it *itemizer) writeCSV(ctx context.Context, w io.Writer) error {
 		}
 		settled := func(minor int64) string { return channelfile.Decimal(minor, v.SettlementCurrency) }
 		return out.Write([]string{
-			merchant, it.st.Cycle, v.Type, cell(v.ID), at, v.Method, cell(v.Channel), cell(v.Payment), cell(v.OrderNo), cell(v.RefundNo),
+			merchant, it.st.Cycle, v.Type, Cell(v.ID), at, v.Method, Cell(v.Channel), Cell(v.Payment), Cell(v.OrderNo), Cell(v.RefundNo),
 			channelfile.Decimal(v.Amount, v.Currency), v.Currency, settled(v.Gross), settled(v.Fee), settled(v.Net), v.SettlementCurrency,
+			v.Rate, Cell(v.ChannelNo), Cell(v.ChannelReference), VersionCell(v.FeeVersion), Cell(v.AdjustmentNo), Cell(v.Reason),
 		})
 	})
 	if err != nil {
@@ -110,23 +145,11 @@ func (it *itemizer) writeCSV(ctx context.Context, w io.Writer) error {
 	for _, p := range it.st.Payouts {
 		add := func(kind string, net int64) {
 			if net != 0 {
-				carried = append(carried, []string{merchant, it.st.Cycle, kind, "", "", "", "", "", "", "", "", "", "", "", channelfile.Decimal(net, p.Currency), p.Currency})
+				carried = append(carried, []string{merchant, it.st.Cycle, kind, "", "", "", "", "", "", "", "", "", "", "", channelfile.Decimal(net, p.Currency), p.Currency, "", "", "", "", "", ""})
 			}
 		}
 		add("carried_in", p.CarriedIn)
 		add("carried_out", -p.CarriedOut)
 	}
 	return out.WriteAll(carried)
-}
-
-// converted matches a text that a spreadsheet would change: it drops leading zeros and digits after the 15th, and reads exponents,
-// decimals, percentages, dates and times. A text that starts with an apostrophe matches too, so that a program can always remove the first.
-var converted = regexp.MustCompile(`^(0\d+$|\d{16,}$|\d+([eE][+-]?\d+|[.,]\d+|%|([-/:]\d+){1,2})$|')`)
-
-// cell keeps a client's text from becoming a formula or a number.
-func cell(text string) string {
-	if converted.MatchString(text) {
-		text = "'" + text
-	}
-	return channelfile.WithoutFormulas(text)
 }

@@ -37,15 +37,22 @@ type itemizer struct {
 	zone          *settings.Settings
 	// fromMS precedes every entry that the previous settlement has left open. lastBatch is the last that can have one of this.
 	fromMS, lastBatch int64
+	// omitsMark leaves out the ByteOrderMark.
+	omitsMark bool
 }
 
 // itemize fails if this region cannot list the entries yet.
-func (s *Keeper) itemize(ctx context.Context, merchant string, st *Settlement) (_ *itemizer, err error) {
-	it := &itemizer{Keeper: s, merchant: merchant, st: st}
-	if it.zone, err = s.Settings.Current(ctx); err != nil {
+func (s *Keeper) itemize(ctx context.Context, merchant string, st *Settlement) (*itemizer, error) {
+	own, err := s.awaitCut(ctx, merchant, st.Cycle)
+	if err != nil {
 		return nil, err
 	}
-	if it.own, err = s.awaitCut(ctx, merchant, st.Cycle); err != nil {
+	return s.itemizeUntil(ctx, merchant, st, own)
+}
+
+func (s *Keeper) itemizeUntil(ctx context.Context, merchant string, st *Settlement, own cut) (_ *itemizer, err error) {
+	it := &itemizer{Keeper: s, merchant: merchant, st: st, own: own}
+	if it.zone, err = s.Settings.Current(ctx); err != nil {
 		return nil, err
 	}
 	if st.Previous != "" {
@@ -152,7 +159,10 @@ func (it *itemizer) eachFromBalances(ctx context.Context, offer func(candidate) 
 			case stored.CreatedMS < it.fromMS:
 				return nil
 			}
-			for _, e := range slices.Backward(b.balanceEntries(stored.CreatedMS)) {
+			for _, e := range slices.Backward(b.Entries(stored.CreatedMS)) {
+				if e.Line.Channel == "" { // A top-up's adjustment is on no statement.
+					continue
+				}
 				if err := offer(candidate{e, last - int64(i)}); err != nil {
 					return err
 				}

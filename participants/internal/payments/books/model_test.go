@@ -406,3 +406,10 @@ func (t *terms) Merchant(context.Context, string) (*settings.Merchant, error) {
 func (t *terms) FetchMerchant(ctx context.Context, id string) (*settings.Merchant, error) {
 	return t.Merchant(ctx, id)
 }
+
+func (t *terms) History(ctx context.Context, id string, _ int64) (settings.History, error) {
+	m, err := t.Merchant(ctx, id)
+	return settings.History{{Merchant: m}}, err
+}
+
+func (*terms) AddDefaultMerchant(context.Context, string, string) error { return errors.ErrUnsupported }

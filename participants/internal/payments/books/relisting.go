@@ -10,6 +10,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/participants/internal/jobs"
 	"github.com/lockstep-tx/lockstep/participants/internal/outbox"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/accounting"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/settings"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/store"
 	"github.com/lockstep-tx/lockstep/region/storecheck"
@@ -235,6 +236,9 @@ func (s *Keeper) bookCycle(ctx context.Context, c *settings.Settings, in Settlem
 		return nil, fmt.Errorf("%w: %w", store.ErrUnavailable, err)
 	}
 	due, err := s.dueItems(ctx, slices.DeleteFunc(open, func(item unbookedItem) bool {
+		if item.Merchant == accounting.PlatformName { // No payout depends on it.
+			return true
+		}
 		return item.AtMS != outbox.Always && c.Day(time.UnixMilli(item.AtMS)) > in.Cycle || in.Merchant != "" && settings.MerchantID(item.Merchant) != in.Merchant
 	}))
 	if err != nil {

@@ -6,19 +6,25 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/participants/internal/jsonapi"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/accounting"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/messages"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/problem"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/settings"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/store"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/trail"
 	"github.com/lockstep-tx/lockstep/participants/mutant"
 )
 
 // book is the document beside a merchant's counters. Each settlement replaces it, so two cannot close the same postings.
 type book struct {
 	LastCycle string `json:"last_cycle"`
+	// Hold is set while payouts are held. It requires the balances' data format 6.
+	Hold *accounting.Author `json:"hold,omitempty"`
 }
 
 // Settlement is a merchant's result of one cycle. A cycle is named by its last business day.
@@ -45,11 +51,23 @@ type SettlementRequest struct {
 	Early bool `json:"early"`
 	// AcceptDoubt settles Merchant although its book is in doubt or lacks entries; see checkBook and bookCycle.
 	AcceptDoubt bool `json:"accept_doubt"`
+	// Waiver says why uncompared payments may be paid out. It goes into the audit trail with By and Reason.
+	Waiver string `json:"waiver"`
+	Reason string `json:"reason"`
+	By     string `json:"-"`
 	// Overdue means that the next cycle has ended too. A merchant with unbooked entries then counts as in doubt, so that it delays no other.
 	Overdue bool `json:"-"`
 
 	// bookedOnly leaves today's channel postings that are in no batch to the next cycle; see cut.go.
 	bookedOnly bool
+}
+
+// CheckTexts validates the waiver and the reason.
+func (in SettlementRequest) CheckTexts() error {
+	if in.Waiver != "" && strings.TrimSpace(in.Waiver) == "" {
+		return problem.Invalid("waiver", "it must say why uncompared payments may be paid out")
+	}
+	return cmp.Or(problem.CheckText("waiver", in.Waiver, 0, trail.MaxReason), problem.CheckText("reason", in.Reason, 0, trail.MaxReason))
 }
 
 // Settlements is the answer to a SettlementRequest.
@@ -58,11 +76,15 @@ type Settlements struct {
 	Failed      map[string]string `json:"failed,omitempty"`
 	// InDoubt lists the failed merchants whose books need an operator.
 	InDoubt []string `json:"in_doubt,omitempty"`
+	// Uncompared lists the statements for which failed merchants wait.
+	Uncompared []Gap `json:"uncompared,omitempty"`
+	// Warning says that uncompared payments were settled without a waiver.
+	Warning string `json:"warning,omitempty"`
 }
 
 // SettleAll settles one merchant or all. One merchant's failure does not stop the others.
 func (s *Keeper) SettleAll(ctx context.Context, in SettlementRequest) (none jsonapi.WithStatus, err error) {
-	if err := problem.CheckDay("cycle", in.Cycle); err != nil {
+	if err := cmp.Or(problem.CheckDay("cycle", in.Cycle), in.CheckTexts()); err != nil {
 		return none, err
 	}
 	if in.AcceptDoubt && in.Merchant == "" {
@@ -89,10 +111,26 @@ func (s *Keeper) SettleAll(ctx context.Context, in SettlementRequest) (none json
 	if err != nil {
 		return none, err
 	}
+	return s.settleEach(ctx, c, merchants, in, unbooked), nil
+}
+
+func (s *Keeper) settleEach(ctx context.Context, c *settings.Settings, merchants []string, in SettlementRequest, unbooked map[string][]string) jsonapi.WithStatus {
+	var findGap FindGap
+	if s.Comparisons != nil {
+		findGap = s.Comparisons(c)
+	}
+	unwaived := uncompared{}
 	result := Settlements{Settlements: []*Settlement{}, Failed: map[string]string{}}
 	status := http.StatusOK
 	for _, id := range merchants {
-		st, err := s.settle(ctx, id, in, unbooked[id])
+		st, gaps, err := s.settle(ctx, id, in, unbooked[id], &comparison{Keeper: s, zone: c, findGap: findGap})
+		for gap, n := range gaps {
+			if err == nil && in.Waiver == "" {
+				unwaived[gap] += n
+			} else if errors.Is(err, errUncompared) && !slices.Contains(result.Uncompared, gap) {
+				result.Uncompared = append(result.Uncompared, gap)
+			}
+		}
 		if err == nil {
 			err = s.addName(ctx, st)
 		}
@@ -104,11 +142,15 @@ func (s *Keeper) SettleAll(ctx context.Context, in SettlementRequest) (none json
 		if errors.Is(err, errBookInDoubt) {
 			result.InDoubt = append(result.InDoubt, id)
 		}
-		if status = max(status, http.StatusConflict); !errors.Is(err, errLaterCycle) && !errors.Is(err, errBookInDoubt) {
+		if status = max(status, http.StatusConflict); !errors.Is(err, errLaterCycle) && !errors.Is(err, errBookInDoubt) && !errors.Is(err, errUncompared) {
 			status = http.StatusServiceUnavailable
 		}
 	}
-	return problem.WithStatus(status, result), nil
+	if len(unwaived) > 0 {
+		result.Warning = fmt.Sprintf("settled without a waiver, although %v; the setting require_reconciliation refuses that", unwaived)
+		s.Log.Warn(result.Warning, "cycle", in.Cycle, "by", in.By)
+	}
+	return problem.WithStatus(status, result)
 }
 
 // hasRecentPayments reports whether this region has every channel payment that another has acknowledged. bookCycle then books them all,
@@ -158,7 +200,7 @@ func (s *Keeper) merchantIDs(ctx context.Context) (ids []string, err error) {
 var errLaterCycle = errors.New("a later cycle is already settled, and it includes this day")
 
 // settle pays a merchant for a cycle, or returns the existing settlement. unbooked has the cycle's entries that the book lacks.
-func (s *Keeper) settle(ctx context.Context, merchant string, in SettlementRequest, unbooked []string) (st *Settlement, err error) {
+func (s *Keeper) settle(ctx context.Context, merchant string, in SettlementRequest, unbooked []string, compared *comparison) (st *Settlement, gaps uncompared, err error) {
 	cycle := in.Cycle
 	ctx, cancel := context.WithTimeout(ctx, store.RequestTimeout)
 	defer cancel()
@@ -195,13 +237,47 @@ func (s *Keeper) settle(ctx context.Context, merchant string, in SettlementReque
 		head.LastCycle = cycle
 		closing := s.Store.Write(ids[0], accounts[0], head)
 		open, cut := closable(accounts[0].Counters, in)
-		st.Statement, closing.Add = accounting.Settle(open, cycle)
-		st.Notices.Add(messages.Event{ID: st.ID, Type: "settlement.completed", Merchant: merchant, Cycle: cycle}, st.Created)
+		st.Statement, closing.Add = accounting.Settle(open, cycle, head.Hold != nil)
+		if gaps, err = compared.check(ctx, st, open, cut); err != nil {
+			return err
+		}
+		if in.Waiver == "" && gaps.needsWaiver(compared.zone) {
+			return fmt.Errorf("%w: %v; nothing was settled; compare them with POST /day-end, or give a waiver", errUncompared, gaps)
+		}
+		st.Notices.Add(messages.Event{ID: st.ID, Type: TypeSettled, Merchant: merchant, Cycle: cycle}, st.Created)
 		settled := s.Store.Write(ids[1], accounts[1], st)
 		settled.Add = cut
-		return s.Store.Commit(ctx, closing, settled)
+		if len(st.Payouts) == 0 {
+			return s.Store.Commit(ctx, closing, settled)
+		}
+		return s.Store.Commit(ctx, append([]store.Change{closing}, trail.With(s.Store, settled, st.record(in, gaps))...)...)
 	})
-	return st, err
+	return st, gaps, err
+}
+
+// TypeSettled is the type of a settlement's notice, and of its record in the audit trail.
+const TypeSettled = "settlement.completed"
+
+func (st *Settlement) record(in SettlementRequest, gaps uncompared) accounting.Action {
+	record := accounting.Action{
+		ID: st.ID, Type: TypeSettled, Merchant: st.Merchant, Number: st.Cycle, Author: accounting.Author{By: in.By, Reason: cmp.Or(in.Reason, in.Waiver), At: st.Created},
+		Old: accounting.Values{}, New: accounting.Values{},
+	}
+	for _, p := range st.Payouts {
+		record.Old["owed."+p.Currency] = p.CarriedIn + p.Net
+		record.New["owed."+p.Currency] = p.CarriedOut
+	}
+	if len(st.Payouts) == 1 {
+		record.Amount, record.Currency = st.Payouts[0].Amount, st.Payouts[0].Currency
+	}
+	if len(gaps) > 0 {
+		record.New["uncompared"] = gaps.String()
+		record.New["waiver"] = in.Waiver
+	}
+	if in.AcceptDoubt {
+		record.New["accept_doubt"] = true
+	}
+	return record
 }
 
 // NotifySettlement sends a stored settlement's notices that are due.

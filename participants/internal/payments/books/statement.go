@@ -39,8 +39,11 @@ type statement struct {
 // requested returns the settlement that a request names.
 func (s *Keeper) requested(r *http.Request, merchant string) (*Settlement, error) {
 	cycle := r.PathValue("cycle")
-	if err := cmp.Or(jsonapi.CheckQuery(r, "format"), problem.CheckDay("cycle", cycle)); err != nil {
+	if err := cmp.Or(jsonapi.CheckQuery(r, "format", "bom"), problem.CheckDay("cycle", cycle)); err != nil {
 		return nil, err
+	}
+	if bom := r.URL.Query().Get("bom"); bom != "" && bom != "true" && bom != "false" {
+		return nil, problem.Invalid("bom", "it must be true or false")
 	}
 	st, _, err := store.Load[*Settlement](r.Context(), s.Store, store.SettlementAccount(merchant, cycle))
 	if err != nil || st == nil {
@@ -60,6 +63,9 @@ func (s *Keeper) GetSettlement(r *http.Request, merchant string) (any, error) {
 	case "", "json":
 		return s.withEntries(r.Context(), st), nil
 	case "csv":
+		if !isASCII(st.MerchantName) && r.URL.Query().Get("bom") != "false" {
+			out.WriteString(ByteOrderMark)
+		}
 		err := csv.NewWriter(&out).WriteAll(st.records())
 		return jsonapi.Document{ContentType: "text/csv; charset=utf-8", Body: out.Bytes()}, err
 	case "html":
@@ -138,7 +144,7 @@ func (st *Settlement) records() [][]string {
 	if st.MerchantName != st.Merchant {
 		all[0] = append(all[0], "merchant_name")
 		for i := 1; i < len(all); i++ {
-			all[i] = append(all[i], cell(st.MerchantName))
+			all[i] = append(all[i], Cell(st.MerchantName))
 		}
 	}
 	return all

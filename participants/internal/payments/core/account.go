@@ -32,6 +32,10 @@ type Account struct {
 	// Claims counts the channel payments that hold an order or may still credit a buyer, and Collected those that have paid an order; see stake.go.
 	Claims    int64 `json:"claims,omitempty"`
 	Collected int64 `json:"collected,omitempty"`
+	// Unrelated counts those of an order's Claims that are for a top-up or for another order's reservation.
+	Unrelated int64 `json:"unrelated,omitempty"`
+	// ChargedBack sums the debits that needed no funds. A buyer may owe up to that much.
+	ChargedBack int64 `json:"charged_back,omitempty"`
 	// Uses is a payer's recent history at one merchant; see uses.go.
 	Uses *Uses `json:"uses,omitempty"`
 

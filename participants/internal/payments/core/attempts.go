@@ -53,6 +53,7 @@ func (r *Request) startAttempts() Action {
 	t := &r.task
 	if t.State == "" {
 		t.Stamp = r.newStamp()
+		r.addAuthor()
 		t.Returns = r.View[t.Account].paymentReturnedBy(t.Refund)
 	}
 	r.attempt.Event = t.Event
@@ -103,7 +104,7 @@ func (r *Request) attemptAnswered(answer Answer) Action {
 	switch {
 	case tx.Committed():
 		return r.recordCommit(answer)
-	case byOperator && a.PostsElsewhere() && !mutant.On(mutant.TrustOperatorsAbort):
+	case byOperator && a.PostsElsewhere() && !mutant.On(mutant.TrustOperatorsAbort), tx.Aborted() && a.Deposit != nil && a.Author != nil:
 		// The view may be from before the failover, so only a read after the abort can show that the recovery has ended.
 		return r.refresh(CheckingRecovery, a.Payer())
 	}
@@ -114,6 +115,8 @@ func (r *Request) attemptAnswered(answer Answer) Action {
 // see refusalChecked.
 func (r *Request) recoveryChecked() Action {
 	switch payer := r.View[r.attempt.Payer()]; {
+	case payer.FailedRegion != "" && r.attempt.Author != nil:
+		return r.fail(RecoveryProblem("transaction %s has aborted, and the next attempt waits until region %s has recovered", r.attempt.last.GetGid(), payer.FailedRegion))
 	case payer.FailedRegion != "":
 		return r.fail(RecoveryProblem("an operator has aborted transaction %s, but region %s may have committed it and has not recovered", r.attempt.last.GetGid(), payer.FailedRegion))
 	case payer.Stale != nil:
@@ -172,6 +175,8 @@ func (r *Request) nextAttempt(reason Refusal) Action {
 		return r.fail(err)
 	}
 	a.Attempt++
+	r.addAuthor() // The aborted attempt may have been another sender's.
+	a.Author = r.task.Author
 	if r.View[a.Payer()].FailedRegion != "" {
 		a.Stamp = nil // see rule 2 in stamp.go
 	}

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/lockstep-tx/lockstep/coordinator/api/client"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/accounting"
 	"github.com/lockstep-tx/lockstep/participants/inventory"
 	"github.com/lockstep-tx/lockstep/participants/mutant"
 )
@@ -20,6 +21,34 @@ type Entry struct {
 	Duplicate, Imported bool
 
 	Question string // see PostedQuestion
+	// Transfer is set for an entry of the platform's book.
+	Transfer *Transfer
+}
+
+// EntriesOf returns what an account of any kind has for the books.
+func EntriesOf(id string, a Account) (all []Entry) {
+	if kind, _, _ := SplitID(id); !LogsTransfers(kind) {
+		return a.Entries()
+	}
+	for _, t := range a.Transfers() {
+		if t.Author != nil {
+			all = append(all, Entry{ID: t.ID, Merchant: accounting.PlatformName, Buyer: t.Buyer, Currency: t.Author.Currency, Amount: max(t.Amount, -t.Amount), AtMS: t.AtMS, Transfer: &t})
+		}
+	}
+	return all
+}
+
+// ToBuyers returns what the entry adds to the sum of all buyers' balances.
+func (e Entry) ToBuyers() int64 {
+	switch {
+	case e.Transfer != nil && e.Transfer.To != "":
+		return 0
+	case e.Transfer != nil:
+		return e.Transfer.Amount
+	case e.Charge != "":
+		return e.Amount
+	}
+	return -e.Amount
 }
 
 // EntryID identifies one transaction of a payment. It is part of the stored format.

@@ -27,6 +27,7 @@ const (
 	errAccountNotEmpty  Refusal = "account_not_empty"
 	errDuplicateDeposit Refusal = "duplicate_deposit"
 
+	ErrOrderReserved       Refusal = "order_reserved"
 	errDuplicateWithdrawal Refusal = "duplicate_withdrawal"
 )
 
@@ -137,7 +138,8 @@ var accountConflicts = map[Refusal]string{
 	errAccountNotEmpty:  "The account has a balance or open transactions",
 	errDuplicateDeposit: "The deposit number was used with another amount",
 
-	errDuplicateWithdrawal: "The withdrawal number was used with another request",
+	ErrOrderReserved:       "The order number has a reservation, which this payment does not pay; use another number",
+	errDuplicateWithdrawal: "The withdrawal or transfer number was used with another request",
 }
 
 // Problem converts a refusal of an operation on the account id.

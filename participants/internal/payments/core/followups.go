@@ -64,7 +64,7 @@ func (snap Snapshot) DueWork(nowMS int64) (work []Intent) {
 		known := snap.outcome(f.Operation)
 		isLostPayment := f.Pay != nil && known.State == ""
 		waitsForRegion := snap.FailedRegion != "" && (f.needsFullHistory() || snap.isReversalRefund(f.Operation) || isLostPayment)
-		waitsForChannel := f.Release && snap.Claims > 0
+		waitsForChannel := f.Release && snap.isClaimedForSale()
 		if f.due(nowMS) && !waitsForRegion && !waitsForChannel {
 			work = append(work, catchUp{known: *known})
 		}

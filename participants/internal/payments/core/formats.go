@@ -10,15 +10,17 @@ const (
 	JoinedFormat = 4
 	// ExtendedFormat is the first with withdrawals, reservations that a channel sells, buyers that await a top-up, and Event.Returns.
 	ExtendedFormat = 5
+	// AuditedFormat is the first with authors, transfers, debts, and claims that sell no reservation.
+	AuditedFormat = 6
 )
 
-// RequireExtendedFormat returns a problem unless the deployment has ExtendedFormat. feature is the subject of its sentence.
-func (snap Snapshot) RequireExtendedFormat(field, feature string) error {
+// RequireFormat returns a problem unless the deployment has a data format. feature is the subject of its sentence.
+func (snap Snapshot) RequireFormat(format int, field, feature string) error {
 	switch {
-	case snap.Format >= ExtendedFormat:
+	case snap.Format >= format:
 		return nil
 	case snap.Stale != nil:
 		return snap.Stale
 	}
-	return InvalidProblem(field, "%s requires lockstep-participants payments with data format %d; upgrade every process, then run lockstep participant set NAME --upgrade-format", feature, ExtendedFormat)
+	return InvalidProblem(field, "%s requires lockstep-participants payments with data format %d; upgrade every process, then run lockstep participant set NAME --upgrade-format", feature, format)
 }

@@ -61,6 +61,11 @@ func OrderID(merchant, orderNo string) string {
 	return AccountID(KindOrder, strings.TrimPrefix(payment.PaymentID(merchant, orderNo), PaymentPrefix), merchant)
 }
 
+// ReservationAccount names the order of a reservation's id.
+func ReservationAccount(merchant, id string) string {
+	return AccountID(KindOrder, strings.TrimPrefix(id, OrderPrefix), merchant)
+}
+
 // KeyID names the account of an idempotency key that is used on an order. It returns "" for no key.
 func KeyID(order, key string) string {
 	if key == "" {

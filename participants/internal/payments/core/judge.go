@@ -87,6 +87,9 @@ func (r *Request) judge() Action {
 	if obstacle == nil && t.Pay != nil && log.Format >= JoinedFormat && !hasOpenTry {
 		return r.await(Screening, Screen{Payment: *t.Pay, ID: Digest(t.Operation)})
 	}
+	if obstacle == nil && t.Withdraw != nil && t.Withdraw.To != "" && !hasOpenTry {
+		return r.await(Screening, Screen{Payment: t.Withdraw.asPayment(), ID: Digest(t.Operation)})
+	}
 	return r.admitted(obstacle)
 }
 

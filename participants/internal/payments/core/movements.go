@@ -1,6 +1,10 @@
 package core
 
-import "github.com/lockstep-tx/lockstep/participants/payment"
+import (
+	"cmp"
+
+	"github.com/lockstep-tx/lockstep/participants/payment"
+)
 
 // This file derives what the lists show. It reads only committed events, so a replica has the same as the home.
 
@@ -28,42 +32,49 @@ const (
 	TransferDeposit    = "deposit"
 	TransferWithdrawal = "withdrawal"
 	TransferCorrection = "correction"
+	TransferOpening    = "opening"
+	TransferToBuyer    = "transfer"
 )
 
-// Transfer is money that an operator has moved into or out of a buyer's balance.
+// Transfer is money that has entered or left a buyer's balance without a payment.
 type Transfer struct {
 	ID, Type, Buyer, Number string
 	// Amount is negative for a debit. AtMS is 0 if the log has no time.
 	Amount, AtMS int64
+	// To is the buyer who has received it, if any.
+	To string
+	// Author is nil before AuditedFormat.
+	Author *Author
 }
 
 // LogsTransfers reports whether accounts of a kind have Transfers.
 func LogsTransfers(kind string) bool { return kind == KindDeposit || kind == KindWithdrawal }
 
-// Transfers returns the committed transfers in an account's log.
+// Transfers returns the committed transfers of an account that LogsTransfers.
 func (a Account) Transfers() (all []Transfer) {
 	for _, e := range a.Events {
-		var t Transfer
-		var account string
-		switch {
-		case e.Deposit != nil:
-			account, t = e.Deposit.Account, Transfer{Type: TransferDeposit, Amount: e.Deposit.Amount}
-			if receipt := a.Events.commitReceipt(e.Gid); receipt != nil {
-				t.Number = receipt.Number
-			}
-		case e.Withdraw != nil:
-			account, t = e.Withdraw.Account, Transfer{Type: TransferWithdrawal, Amount: -e.Withdraw.Amount, Number: e.Withdraw.Number}
-			if e.Withdraw.Correction {
-				t.Type = TransferCorrection
-			}
-		default:
+		t := Transfer{Author: e.Author}
+		switch t.Buyer, t.Amount = e.funding(); {
+		case t.Buyer == "":
 			continue
+		case e.Open != nil:
+			t.Type = TransferOpening
+		case e.Deposit != nil:
+			t.Type, t.Number = TransferDeposit, cmp.Or(a.Events.commitReceipt(e.Gid), &Receipt{}).Number
+		case e.Withdraw.To != "":
+			t.Type, t.Number, t.To = TransferToBuyer, e.Withdraw.Number, e.Withdraw.To
+		case e.Withdraw.Correction:
+			t.Type, t.Number = TransferCorrection, e.Withdraw.Number
+		default:
+			t.Type, t.Number = TransferWithdrawal, e.Withdraw.Number
 		}
-		if kind, _, buyer := SplitID(account); kind == KindBuyer {
-			t.ID, t.Buyer = t.Type+"-"+Digest(e.Gid)[:24], buyer
-			t.AtMS, _ = a.committedAt(e)
-			all = append(all, t)
+		t.ID = t.Type + "-" + Digest(e.Gid)[:24]
+		t.AtMS, _ = a.committedAt(e)
+		if e.Author != nil {
+			t.AtMS = e.Author.AtMS
+			t.Number = cmp.Or(t.Number, e.Author.Number)
 		}
+		all = append(all, t)
 	}
 	return all
 }

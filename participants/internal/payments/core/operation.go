@@ -82,6 +82,8 @@ type Event struct {
 	// Returns is the payment that a refund returns, from ExtendedFormat on. If a region loses that payment but not the refund,
 	// a follow-up repeats it.
 	Returns *Operation `json:"returns,omitempty"`
+	// Author is described in author.go.
+	Author *Author `json:"author,omitempty"`
 	// lost becomes Posting.Lost. It is not logged.
 	lost bool
 }
@@ -101,6 +103,8 @@ type Posting struct {
 	Correction bool `json:"correction,omitempty"`
 	// Reservation makes a channel payment's claim require an open reservation.
 	Reservation bool `json:"reservation,omitempty"`
+	// Unrelated makes a claim or its release count in Account.Unrelated.
+	Unrelated bool `json:"unrelated,omitempty"`
 	// State is the content of an imported account.
 	State *Account `json:"state,omitempty"`
 }
@@ -174,7 +178,12 @@ func (e Event) Steps() []BranchCall {
 	case e.Sell:
 		addItems(branchStockCollect, e.Reserved)
 	case e.Withdraw != nil:
-		steps = append(steps, BranchCall{branchBuyerWithdraw, Posting{Account: e.Withdraw.Account, Amount: e.Withdraw.Amount, Correction: e.Withdraw.Correction}})
+		steps = append(steps, BranchCall{branchBuyerWithdraw, Posting{Account: e.Withdraw.Account, Amount: e.Withdraw.Amount, Currency: e.Withdraw.Currency, Correction: e.Withdraw.Correction}})
+		if e.Withdraw.To != "" {
+			add(branchDeposit, KindBuyer, e.Withdraw.To, e.Withdraw.Amount, e.Withdraw.Currency)
+		}
+	case e.Open != nil && e.Author != nil:
+		steps = e.openingSteps()
 	case e.Retake:
 		addItems(branchStockRetake, e.Reserved)
 	case e.Deposit != nil:
@@ -198,7 +207,7 @@ func (op Operation) Accounts() (ids []string) {
 func (e Event) Transaction(participant string) client.Tx {
 	tx := e.regionalTransaction(participant)
 	refusesWithdrawal := e.Receipt != nil && e.Receipt.Of.Withdraw != nil && e.Receipt.State == payment.Refused
-	if e.retires() || e.Withdraw != nil || refusesWithdrawal || e.Attempt > 0 && e.PostsElsewhere() && e.fitsArbiter(participant) && !mutant.On(mutant.RegionalRetry) { // see rule 2 in attempts.go
+	if e.retires() || e.Withdraw != nil || e.Author != nil || refusesWithdrawal || e.Attempt > 0 && e.PostsElsewhere() && e.fitsArbiter(participant) && !mutant.On(mutant.RegionalRetry) { // see rule 2 in attempts.go
 		tx.Options.Durability = client.Global
 	}
 	return tx

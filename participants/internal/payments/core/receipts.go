@@ -104,6 +104,7 @@ func (r *Request) record(purpose State, result Receipt) Action {
 	t.add(&result)
 	// A deposit's or withdrawal's receipt only dates it in the buyer's history, so no repeat or follow-up makes up for a missing one.
 	isDated := (t.Deposit != nil || t.Withdraw != nil) && r.View[t.Account].Format >= ExtendedFormat
+	isDated = isDated && (t.Author == nil || result.State != payment.Paid) // An author has the time.
 	if !isLogged && (t.hasReceipts() || isDated) {
 		writes = append(writes, result.asOperation())
 	}

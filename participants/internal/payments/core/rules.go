@@ -16,7 +16,7 @@ func (a Account) admit(op Operation) error {
 
 // mustWait returns ErrBusy for a conflict with an open transaction, which may still abort.
 func (a Account) mustWait(op Operation) error {
-	if a.Pending.Any(op.waitsFor) || a.Holds > 0 && (op.competesWithChannels() || op.Release || op.Sell) {
+	if a.Pending.Any(op.waitsFor) || a.Holds > 0 && (op.competesWithChannels() || op.Release || op.Sell || op.Reserve != nil) {
 		return ErrBusy
 	}
 	return nil
@@ -52,7 +52,7 @@ func (op Operation) waitsFor(e Event) bool {
 	case op.Receipt != nil:
 		return op.Receipt.contradicts(e)
 	case op.Reverse != nil: // A reversal is logged at once, and then waits for an open payment.
-		return e.Reverse != nil
+		return e.Reverse != nil || e.Refund != nil && e.Refund.RefundNo == op.Reverse.ReversalNo
 	}
 	return e.Receipt == nil
 }
@@ -78,9 +78,11 @@ func (a Account) conflict(op Operation) error {
 		return a.statusConflict(op)
 	case op.Reverse != nil && a.reversal() != nil:
 		return errReversed
-	case op.Reserve != nil && a.reservation().Reserve != nil:
+	case op.Reverse != nil && a.hasUsedNumber(op.Reverse.ReversalNo):
+		return errDuplicateRefund
+	case op.Reserve != nil && (a.reservation().Reserve != nil || a.Unrelated > 0):
 		return errDuplicateOrder
-	case op.Release && (a.reservationState() != reserved || a.Claims > 0), op.Sell && !a.NeedsSale():
+	case op.Release && (a.reservationState() != reserved || a.isClaimedForSale()), op.Sell && !a.NeedsSale():
 		return Refusal("order_taken")
 	case op.Receipt != nil && a.Events.Any(op.Receipt.contradicts):
 		return ErrBusy // The request starts over and finds the key's operation.
@@ -130,10 +132,23 @@ func (a Account) refundConflict(r *RefundOperation) error {
 	case r.Amount > a.Refundable(charge) && !mutant.On(mutant.RefundBeyondPayment),
 		a.awaitsReversalRefund() && !r.Duplicate && r.RefundNo != a.reversal().ReversalNo: // The reversal returns all that is left.
 		return Refusal("refund_exceeds_payment")
+	case a.awaitsReversalRefund() && !r.Duplicate && r.Amount < a.Refundable(charge) && len(a.LostRefunds()) == 0: // It would use up the reversal's number.
+		return ErrBusy
 	case a.unfundedRefund(r) != nil:
 		return ErrBusy
 	}
 	return nil
+}
+
+// hasUsedNumber reports whether a reversal could not return the rest of the payment, because a refund has its number.
+func (a Account) hasUsedNumber(number string) bool {
+	made, charge := a.refundNumbered(number), a.Charge()
+	return made != nil && made.decided() && charge.Pay != nil && a.Refundable(charge) > 0
+}
+
+// IsReversed reports whether a reversal has returned the order's payment, or is about to.
+func (a Account) IsReversed() bool {
+	return a.reversal() != nil && a.Charge().Pay != nil && (a.Refundable(a.Charge()) <= 0 || a.awaitsReversalRefund())
 }
 
 // awaitsReversalRefund reports whether the order is reversed, and no refund with the reversal's number is decided.

@@ -7,7 +7,7 @@ import (
 
 // This file has the branches that a channel payment adds to its own transactions, so that both commit or neither does.
 //
-// A channel payment claims its order when it is created, and releases the claim if it ends unpaid. The order's home admits a claim
+// A channel payment claims its order when it is created, and releases the claim if it ends unpaid. The order's home admits one claim
 // or a balance payment, but not both. Only a failover can hide one from the other. If the channel then collects the order,
 // the balance payment is a duplicate, and FollowUps refunds it.
 //
@@ -24,12 +24,14 @@ const (
 	// These two require ExtendedFormat.
 	branchBuyerClaim   = "buyer/claim"
 	branchBuyerRelease = "buyer/release"
+	// This requires AuditedFormat.
+	branchBuyerChargeBack = "buyer/charge-back"
 )
 
 // ChannelBranches are served from JoinedFormat on, by name.
 var ChannelBranches = map[string]tcc{
-	branchOrderClaim:    locking(Account.admitClaim, func(a *Account, _ Posting) { a.Claims++ }),
-	branchOrderRelease:  locking(nil, func(a *Account, _ Posting) { a.Claims-- }),
+	branchOrderClaim:    locking(Account.admitClaim, func(a *Account, p Posting) { a.addClaims(p, 1) }),
+	branchOrderRelease:  locking(nil, func(a *Account, p Posting) { a.addClaims(p, -1) }),
 	branchOrderCollect:  locking(nil, func(a *Account, _ Posting) { a.Collected++ }),
 	branchOrderReverse:  locking(nil, func(a *Account, _ Posting) { a.Collected-- }),
 	branchBuyerClaim:    locking(Account.usable, func(a *Account, _ Posting) { a.Claims++ }),
@@ -37,6 +39,27 @@ var ChannelBranches = map[string]tcc{
 	branchBuyerWithdraw: debit("insufficient_funds", func(a *Account, n int64) { a.Deposited -= n }),
 	// The channel has the money, so this is never refused. GET /state lists a buyer who was closed meanwhile.
 	branchBuyerTopUp: unchecked(credit(func(a *Account, n int64) { a.Deposited += n })),
+	// The channel has taken the money back, so this is never refused either. Its sender has checked the buyer's currency.
+	branchBuyerChargeBack: unchecked(debit("", func(a *Account, n int64) {
+		a.Deposited -= n
+		a.ChargedBack += n
+	})),
+}
+
+func (a *Account) addClaims(p Posting, n int64) {
+	a.Claims += n
+	if p.Unrelated {
+		a.Unrelated += n
+	}
+}
+
+// isClaimedForSale reports whether a channel payment has paid the order's reservation, or may still pay it.
+func (a Account) isClaimedForSale() bool { return a.Claims > a.Unrelated }
+
+// HasReservation is false once the reservation is released.
+func (a Account) HasReservation() bool {
+	state := a.reservationState()
+	return state != "" && state != released
 }
 
 // branchNamed returns one of Branches or ChannelBranches.
@@ -74,8 +97,12 @@ func (a Account) admitClaim(p Posting) error {
 		return errDuplicateOrder
 	case a.reversal() != nil:
 		return errReversed
-	case a.Pending.Any(func(e Event) bool { return e.competesWithChannels() || e.Release }):
+	case a.Holds > 0, a.Pending.Any(func(e Event) bool { return e.competesWithChannels() || e.Release || e.Reserve != nil }):
 		return ErrBusy
+	case a.Claims > 0:
+		return errDuplicateOrder
+	case p.Unrelated && a.HasReservation():
+		return ErrOrderReserved
 	case p.Reservation && a.reservationState() != reserved:
 		return Refusal("order_gone")
 	}
@@ -90,7 +117,7 @@ func (op Operation) endsReservation() bool { return op.Release || op.Sell }
 //
 // The index does not show this, because the rows of older releases would look altered. The order is due when its reservation expires.
 func (a Account) NeedsSale() bool {
-	return a.Collected > 0 && a.reservation().Reserve != nil && !a.Events.Any(Event.endsReservation)
+	return a.Collected > 0 && a.Unrelated == 0 && a.reservation().Reserve != nil && !a.Events.Any(Event.endsReservation)
 }
 
 func (a Account) sale() Operation {
@@ -103,7 +130,7 @@ func (a Account) visibleReservationState() string {
 	switch state := a.reservationState(); {
 	case a.NeedsSale():
 		return sold
-	case state == reserved && a.Claims > 0:
+	case state == reserved && a.isClaimedForSale():
 		return paying
 	default:
 		return state
@@ -116,6 +143,12 @@ type Stake struct {
 	Claimed, Collected bool
 	// Reservation means that the payment names the order's reservation, which must be open when it claims the order.
 	Reservation bool
+	// OtherOrder is the account of that reservation if it has another order number. The payment then claims both orders.
+	OtherOrder string
+	// Unrelated means that the payment must not sell a reservation with its own number.
+	Unrelated bool
+	// MayOverdraw lets a lower Credit leave the buyer in debt.
+	MayOverdraw bool
 	// ClaimsBuyer means that a top-up may still credit Buyer.
 	ClaimsBuyer bool
 	// Credit is the part of a top-up that is in Buyer's balance.
@@ -133,12 +166,18 @@ func StakeBranches(participant string, before, after Stake) (all []client.Branch
 	}
 	order, buyer := OrderID(after.Merchant, after.OrderNo), AccountID(KindBuyer, "", after.Buyer)
 	isNew := before == Stake{}
-	toggle(before.Claimed, after.Claimed, branchOrderClaim, branchOrderRelease, Posting{Account: order, Reservation: after.Reservation && isNew})
+	toggle(before.Claimed, after.Claimed, branchOrderClaim, branchOrderRelease, Posting{Account: order, Reservation: after.Reservation && isNew && !after.Unrelated, Unrelated: after.Unrelated})
+	if after.OtherOrder != "" {
+		toggle(before.Claimed, after.Claimed, branchOrderClaim, branchOrderRelease, Posting{Account: after.OtherOrder, Reservation: isNew})
+		toggle(before.Collected, after.Collected, branchOrderCollect, branchOrderReverse, Posting{Account: after.OtherOrder})
+	}
 	toggle(before.Collected, after.Collected, branchOrderCollect, branchOrderReverse, Posting{Account: order})
 	toggle(before.ClaimsBuyer, after.ClaimsBuyer, branchBuyerClaim, branchBuyerRelease, Posting{Account: buyer})
 	switch change := after.Credit - before.Credit; {
 	case change > 0:
 		add(branchBuyerTopUp, Posting{Account: buyer, Amount: change, Currency: after.Currency})
+	case change < 0 && after.MayOverdraw:
+		add(branchBuyerChargeBack, Posting{Account: buyer, Amount: -change, Currency: after.Currency})
 	case change < 0:
 		add(branchBuyerWithdraw, Posting{Account: buyer, Amount: -change, Currency: after.Currency})
 	}

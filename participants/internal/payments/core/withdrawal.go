@@ -14,11 +14,26 @@ type Withdrawal struct {
 	Amount  int64  `json:"amount"`
 	// Correction also debits a frozen buyer.
 	Correction bool `json:"correction,omitempty"`
+	// To makes it a transfer to that buyer, in Currency. Risk has further inputs of the risk rules. They require AuditedFormat.
+	To       string        `json:"to,omitempty"`
+	Currency string        `json:"currency,omitempty"`
+	Risk     *payment.Risk `json:"risk,omitempty"`
+}
+
+// TransferMerchant is the merchant that the risk rules see for a transfer.
+const TransferMerchant = "(transfer)"
+
+func (w Withdrawal) asPayment() payment.Request {
+	_, _, buyer := SplitID(w.Account)
+	return payment.Request{Merchant: TransferMerchant, OrderNo: w.Number, Buyer: buyer, Amount: w.Amount, Currency: w.Currency, Risk: w.Risk}
 }
 
 // operation gives each number an account of its own, whose log admits one withdrawal.
 func (w Withdrawal) operation() Operation {
 	kind, _, owner := SplitID(w.Account)
+	if w.To != "" { // Transfers have their own numbers.
+		kind = TransferToBuyer
+	}
 	return Operation{Account: AccountID(KindWithdrawal, Digest([]string{kind, w.Number}), owner), Withdraw: &w}
 }
 
@@ -28,8 +43,11 @@ func (w Withdrawal) LogID() string { return w.operation().Account }
 func (w Withdrawal) accounts() []string { return w.operation().Accounts() }
 
 func (w Withdrawal) choose(r *Request) Action {
-	debited := r.View[w.Account]
-	if err := debited.RequireExtendedFormat("", "a withdrawal"); err != nil {
+	format, feature := ExtendedFormat, "a withdrawal"
+	if w.To != "" {
+		format, feature = AuditedFormat, "a transfer"
+	}
+	if err := r.View[w.Account].RequireFormat(format, "", feature); err != nil {
 		return r.fail(err)
 	}
 	return r.submit(w.operation(), "")

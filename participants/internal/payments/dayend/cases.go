@@ -12,9 +12,12 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/participants/internal/jsonapi"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/accounting"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/gateway"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/problem"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/settings"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/store"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/trail"
 	recon "github.com/lockstep-tx/lockstep/region/reconcile/dayend"
 )
 
@@ -161,11 +164,39 @@ func (s *Closer) PostCase(r *http.Request) (any, error) {
 			return nil, err
 		}
 	}
-	return store.Update(ctx, s.Store, store.SharedAccount(store.KindCase, c.ID), func(c *dayCase) error {
+	return trail.Update(ctx, s.Store, store.SharedAccount(store.KindCase, c.ID), func(c *dayCase) *accounting.Action {
 		// A posting replaces the outcome of a concurrent close.
-		if c.Status == recon.StatusOpen || in.Action != gateway.ActionClose && !strings.HasPrefix(c.Outcome, verb+":") {
-			c.end(by, verb+": "+in.Reason, s.Store.Now())
+		if c.Status != recon.StatusOpen && (in.Action == gateway.ActionClose || strings.HasPrefix(c.Outcome, verb+":")) {
+			return nil
 		}
-		return nil
+		record := &accounting.Action{
+			Type: "case." + verb, Author: accounting.Author{By: by, Reason: in.Reason, At: s.Store.Clock()}, Number: c.ID, Payment: gateway.PaymentOf(&c.Finding),
+			Old: accounting.Values{"status": c.Status, "class": c.Class, "channel": c.Channel, "day": c.Day}, New: accounting.Values{"status": recon.StatusEnded},
+		}
+		if c.Merchant != "" {
+			record.Merchant = settings.MerchantID(c.Merchant)
+		}
+		c.end(by, verb+": "+in.Reason, s.Store.Now())
+		return record
 	})
+}
+
+// PrepareAdjustment returns a case, and the change that ends it in an adjustment's transaction. A case therefore gets one adjustment.
+// It may have been closed before, which has posted nothing.
+func (s *Closer) PrepareAdjustment(ctx context.Context, id, number string, author accounting.Author) (_ *recon.Finding, none store.Change, _ error) {
+	if !casePattern.MatchString(id) {
+		return nil, none, problem.NotFound("case", id)
+	}
+	account := store.SharedAccount(store.KindCase, id)
+	c, stored, err := store.Load[*dayCase](ctx, s.Store, account)
+	switch {
+	case err != nil || c == nil:
+		return nil, none, cmp.Or(err, problem.NotFound("case", id))
+	case c.Class == recon.Uncompared:
+		return nil, none, problem.Conflict("wrong_state", "case", "the case is about a whole statement; supply that, or close the case")
+	case c.Status == recon.StatusEnded && !strings.HasPrefix(c.Outcome, "closed:"):
+		return nil, none, problem.Conflict("wrong_state", "case", "the case has already ended: %s", c.Outcome)
+	}
+	c.end(author.By, fmt.Sprintf("adjusted: %s (adjustment %s)", author.Reason, number), author.At)
+	return &c.Finding, s.Store.Write(account, stored, c), nil
 }

@@ -71,6 +71,8 @@ type dayReport struct {
 	Error string `json:"error,omitempty"`
 	// BooksInDoubt lists the merchants that were left out of the settlement.
 	BooksInDoubt []string `json:"books_in_doubt,omitempty"`
+	// Warning is that of the settlement.
+	Warning string `json:"warning,omitempty"`
 }
 
 // calendar has the last day that has ended by itself.
@@ -101,7 +103,7 @@ func (s *Closer) EndDueDay(ctx context.Context) (time.Duration, error) {
 		return dayEndTick, err
 	}
 	c, err := s.Settings.Current(ctx)
-	if err != nil || c.ManualDayEnd {
+	if err != nil {
 		return dayEndTick, err
 	}
 	day, err := oldestOpenDay(stored, c.Day(started))
@@ -109,15 +111,16 @@ func (s *Closer) EndDueDay(ctx context.Context) (time.Duration, error) {
 	if err != nil || name >= c.Day(s.Store.Now().Add(-dayEndDelay)) {
 		return dayEndTick, err
 	}
-	before, _, err := store.Load[dayReport](ctx, s.Store, store.SharedAccount(store.KindDay, name))
+	done, _, err := s.comparedSoFar(ctx, c, name)
 	if err != nil {
 		return dayEndTick, err
 	}
-	if before.Early {
-		before.Channels = nil
+	request := &books.SettlementRequest{By: byDayEnd}
+	if c.ManualDayEnd {
+		request = nil
 	}
-	if _, err := s.endDay(ctx, c, day, before.Channels); err != nil {
-		return dayEndRetry, fmt.Errorf("%s: %w", name, err)
+	if _, err := s.endDay(ctx, c, day, done, request); err != nil {
+		return dayEndRetry, errors.Join(fmt.Errorf("%s: %w", name, err), s.compareAfter(ctx, c, day))
 	}
 	_, err = store.Update(ctx, s.Store, calendarAccount, func(last *calendar) error {
 		last.Done = max(last.Done, name)
@@ -126,27 +129,34 @@ func (s *Closer) EndDueDay(ctx context.Context) (time.Duration, error) {
 	return dayEndTick, err
 }
 
-// endDay skips the channels that done has reconciled. It stores its report, also after a failure.
-func (s *Closer) endDay(ctx context.Context, c *settings.Settings, day time.Time, done map[string]reconciled) (*dayReport, error) {
+// endDay skips the channels that done has reconciled. Without a request it settles nobody. It stores its report, also after a failure.
+func (s *Closer) endDay(ctx context.Context, c *settings.Settings, day time.Time, done map[string]reconciled, request *books.SettlementRequest) (*dayReport, error) {
 	if err := s.CheckStores(ctx); err != nil {
 		return nil, err
 	}
 	report := dayReport{Day: day.Format(time.DateOnly), Channels: map[string]reconciled{}}
-	report.Early = report.Day == c.Day(s.Store.Now())
+	report.Early = report.Day >= c.Day(s.Store.Now())
 	maps.Copy(report.Channels, done)
 	failure := s.reconcileAll(ctx, c, day, &report)
-	if failure == nil {
-		failure = s.settleDay(ctx, c, &report)
+	stored, err := s.storeReport(ctx, report, failure) // The settlement reads it.
+	if err != nil || request == nil || failure != nil && request.Waiver == "" {
+		return stored, errors.Join(failure, err)
 	}
+	failure = s.settleDay(ctx, c, &report, *request)
+	stored, err = s.storeReport(ctx, report, failure)
+	return stored, errors.Join(failure, err)
+}
+
+func (s *Closer) storeReport(ctx context.Context, report dayReport, failure error) (*dayReport, error) {
 	if failure != nil {
 		report.Error = fmt.Sprintf("%.1000s", failure)
 	}
-	stored, err := store.Update(ctx, s.Store, store.SharedAccount(store.KindDay, report.Day), func(old *dayReport) error {
+	return store.Update(ctx, s.Store, store.SharedAccount(store.KindDay, report.Day), func(old *dayReport) error {
 		report.Settled = report.Settled || old.Settled
+		report.Warning = cmp.Or(report.Warning, old.Warning)
 		*old = report
 		return nil
 	})
-	return stored, errors.Join(failure, err)
 }
 
 func (s *Closer) reconcileAll(ctx context.Context, c *settings.Settings, day time.Time, report *dayReport) (failures error) {
@@ -199,9 +209,13 @@ func (s *Closer) reportUncompared(ctx context.Context, c *settings.Settings, nam
 	if report.Early || errors.Is(failure, channel.ErrStatementNotReady) && report.Day >= c.Day(s.Store.Now().Add(-statementPatience)) {
 		return failure
 	}
+	consequence := "no merchant is settled"
+	if c.ManualDayEnd && !c.RequireReconciliation {
+		consequence = "its payments are settled with a warning"
+	}
 	stored, err := s.openCase(ctx, recon.Finding{
 		Channel: name, Kind: channelfile.Business, Day: compactDay(report.Day), Class: recon.Uncompared, Status: recon.StatusOpen, Key: name,
-		Text: fmt.Sprintf("%.500s; no merchant is settled until this works or you close this case", failure),
+		Text: fmt.Sprintf("%.500s; %s until this works or you close this case", failure, consequence),
 	})
 	if err == nil && stored.Status == recon.StatusEnded {
 		return nil
@@ -209,29 +223,53 @@ func (s *Closer) reportUncompared(ctx context.Context, c *settings.Settings, nam
 	return errors.Join(failure, err)
 }
 
-func (s *Closer) settleDay(ctx context.Context, c *settings.Settings, report *dayReport) error {
+func (s *Closer) settleDay(ctx context.Context, c *settings.Settings, report *dayReport, request books.SettlementRequest) error {
 	if err := s.Store.CatchUp(ctx, store.KindMerchant, 1); err != nil {
 		return err
 	}
-	yesterday := c.Day(s.Store.Now().AddDate(0, 0, -1))
-	result, err := s.Settle(ctx, books.SettlementRequest{Cycle: report.Day, Early: report.Early, Overdue: report.Day < yesterday})
-	if err == nil && result.Status == http.StatusServiceUnavailable { // After a conflict, a later cycle includes the day.
+	request.Cycle = report.Day
+	request.Early = report.Early
+	request.Overdue = report.Day < c.Day(s.Store.Now().AddDate(0, 0, -1))
+	gaps, err := s.settleOnce(ctx, report, request)
+	if len(gaps) == 0 {
+		return err
+	}
+	// A statement that is cut in another zone leaves part of the business day to its neighbour.
+	failure := s.compareGaps(ctx, c, gaps, report)
+	if _, err := s.settleOnce(ctx, report, request); err != nil {
+		return errors.Join(err, failure)
+	}
+	return nil
+}
+
+// settleOnce also returns the statements for which merchants wait.
+func (s *Closer) settleOnce(ctx context.Context, report *dayReport, request books.SettlementRequest) ([]books.Gap, error) {
+	result, err := s.Settle(ctx, request)
+	all, _ := result.Body.(books.Settlements)
+	switch {
+	case err != nil:
+	case len(all.Uncompared) > 0:
+		err = fmt.Errorf("some merchants wait until the statement for %s of channel %s is compared, or for a waiver", all.Uncompared[0].Day, all.Uncompared[0].Channel)
+	case result.Status == http.StatusServiceUnavailable: // After a conflict, a later cycle includes the day.
 		err = errors.New("some merchants could not be settled; POST /settlements names them")
 	}
-	if all, ok := result.Body.(books.Settlements); ok {
-		report.BooksInDoubt = all.InDoubt
-	}
+	report.BooksInDoubt = all.InDoubt
+	report.Warning = cmp.Or(all.Warning, report.Warning)
 	report.Settled = err == nil
-	return err
+	return all.Uncompared, err
 }
 
 // PostDayEnd ends a day now. It compares every statement again.
 func (s *Closer) PostDayEnd(r *http.Request) (any, error) {
 	in, err := jsonapi.Decode[struct {
-		Day   string `json:"day"`
-		Early bool   `json:"early"`
+		Day    string `json:"day"`
+		Early  bool   `json:"early"`
+		Settle *bool  `json:"settle"`
+		Waiver string `json:"waiver"`
+		Reason string `json:"reason"`
 	}](r.Body)
-	if err != nil {
+	request := &books.SettlementRequest{By: problem.OperatorOf(r), Reason: in.Reason, Waiver: in.Waiver}
+	if err := cmp.Or(err, request.CheckTexts()); err != nil {
 		return nil, err
 	}
 	day, err := time.Parse(time.DateOnly, in.Day)
@@ -245,7 +283,10 @@ func (s *Closer) PostDayEnd(r *http.Request) (any, error) {
 	if today := c.Day(s.Store.Now()); in.Day > today || in.Day == today && !in.Early {
 		return nil, problem.Refused("cycle_open", "day", "it is %s in %s, so the day has not ended; early: true ends today so far", today, c.Zone)
 	}
-	report, err := s.endDay(r.Context(), c, day, nil)
+	if in.Settle != nil && !*in.Settle {
+		request = nil
+	}
+	report, err := s.endDay(r.Context(), c, day, nil, request)
 	if err != nil {
 		return nil, problem.Unavailable("%v", err)
 	}

@@ -13,7 +13,7 @@ const countedCases = 4000
 
 // Progress is the state of day end in this region's database.
 type Progress struct {
-	// DaysOverdue counts the business days that are over and have not ended. It is 0 with manual_day_end.
+	// DaysOverdue counts the business days that are over and have not ended. With manual_day_end, a day ends when it is compared.
 	DaysOverdue int
 	OpenCases   int
 }
@@ -30,7 +30,7 @@ func (s *Closer) Progress(ctx context.Context) (p Progress, _ error) {
 	})
 	stored, _, readErr := s.Store.Local(ctx, calendarAccount)
 	c, settingsErr := s.Settings.Current(ctx)
-	if err := errors.Join(casesErr, readErr, settingsErr); err != nil || c.ManualDayEnd {
+	if err := errors.Join(casesErr, readErr, settingsErr); err != nil {
 		return p, err
 	}
 	day, err := oldestOpenDay(stored, c.Day(started))

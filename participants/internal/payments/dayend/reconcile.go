@@ -23,7 +23,9 @@ const maxCasesPerDay = 10_000
 
 // reconciled is the result of one channel's day.
 type reconciled struct {
-	Matched int64 `json:"matched"`
+	// At is when the comparison began. It covers nothing later. Older releases did not record it.
+	At      time.Time `json:"at,omitzero"`
+	Matched int64     `json:"matched"`
 	// Resolved counts the differences that needed no operator. Cases counts those that were left open.
 	Resolved int `json:"resolved"`
 	Cases    int `json:"cases"`
@@ -35,6 +37,7 @@ type reconciled struct {
 // reconcile compares a channel's statement with the payments, which this region must have caught up with.
 // used means that the channel had orders or refunds that day.
 func (s *Closer) reconcile(ctx context.Context, c *settings.Settings, name string, day time.Time, early, used bool) (result reconciled, _ error) {
+	result.At = s.Store.Clock()
 	findings, matched, err := s.compare(ctx, name, day, early, used)
 	if err != nil {
 		return result, err

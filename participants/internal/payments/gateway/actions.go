@@ -51,14 +51,14 @@ func (p *Payment) requestRefund(in RefundRequest, now time.Time) error {
 	if err := cmp.Or(problem.CheckText("refund_no", in.RefundNo, 1, 64), checkAmount(in.Amount)); err != nil {
 		return err
 	}
-	switch earlier, left := p.refundNumbered(in.RefundNo), p.Request.Amount-p.RefundTotal(Processing, Refunded); {
+	switch earlier, left := p.refundNumbered(in.RefundNo), p.refundable(); {
 	case earlier != nil && earlier.RefundRequest != in:
 		return problem.Conflict("duplicate_refund", "refund_no", "the refund number was used with an amount of %d, in minor units of %s", earlier.Amount, p.Request.Currency)
 	case earlier != nil:
-	case p.Outcome != Paid:
+	case !p.isCollected() && p.isCorrected():
+		return problem.Conflict("wrong_state", "", "the payment was corrected, and nothing is charged")
+	case !p.isCollected():
 		return p.wrongState("refunded")
-	case len(p.Adjustments) > 0:
-		return problem.Conflict("wrong_state", "", "reconciliation has corrected the payment, so it takes no further refund")
 	case in.Amount > left:
 		return problem.Refused("refund_exceeds_payment", "amount", "%d of the payment can still be refunded, in minor units of %s", left, p.Request.Currency)
 	case len(p.Refunds) >= maxRefunds:

@@ -46,16 +46,13 @@ func (p *Payment) corrected() (total int64) {
 	return total
 }
 
-// overturned returns a problem if an adjustment has changed the payment's result. Its state then says the opposite of what happened.
+// overturned returns a problem if an adjustment has changed the payment's result.
 func (p *Payment) overturned() error {
-	for _, a := range p.Adjustments {
-		switch {
-		case !orderIDPattern.MatchString(a.Number):
-		case a.Action == ActionBook:
-			return problem.Conflict("booked", "", "reconciliation found that the channel collected payment %s, and booked it; do not charge it again", p.ID)
-		default:
-			return problem.Conflict("reversed", "", "reconciliation reversed payment %s, so nothing is charged; use a new order number to collect it", p.ID)
-		}
+	switch wasPaid := p.Outcome == Paid; {
+	case p.isCollected() && !wasPaid:
+		return problem.Conflict("booked", "", "reconciliation found that the channel collected payment %s, and booked it; do not charge it again", p.ID)
+	case wasPaid && !p.isCollected():
+		return problem.Conflict("reversed", "", "reconciliation reversed payment %s, so nothing is charged; use a new order number to collect it", p.ID)
 	}
 	return nil
 }
@@ -99,16 +96,18 @@ func (p *Payment) adjust(f *dayend.Finding, act resolution, now moment) (account
 	case earlier != nil && earlier.Action == act.Action:
 		return nil, nil
 	case earlier != nil:
-		return wrong("the opposite correction was already made")
+		return wrong("the opposite correction was already made; end the case with POST /adjustments")
+	case p.isAdjusted(row):
+		return wrong("the payment has an adjustment; close the case, or end it with POST /adjustments")
 	case book && !row.ListedAsPaid(f):
-		return wrong("only an order or refund of ours that the statement lists as paid, with our amount, can be booked")
+		return wrong("only an order or refund of ours that the statement lists as paid, with our amount, can be booked; POST /adjustments corrects any other")
 	case book && row.State == channelfile.Paid:
 		return nil, nil
 	case book && row.State == channelfile.Open:
 		act.Action = actionSucceeded
 		return p.resolve(act, now)
 	case book && row.Refund == "" && (p.Outcome == "" || p.Outcome == Paid || len(p.Adjustments) > 0):
-		return wrong("another attempt has paid the order or may still pay it; return this money at the channel, and close the case")
+		return wrong("another attempt has paid the order or may still pay it; post this money with POST /adjustments")
 	case book:
 		return p.post(adjustment{resolution: act, ListedAt: time.UnixMilli(f.Theirs.AtMS).UTC()}, f.Channel, 1, now)
 	case row.State != channelfile.Paid || f.Class != dayend.Long && (f.Class != dayend.StateDiffers || row.ListedAsPaid(f)) || !p.HasPosted(row):
@@ -139,7 +138,7 @@ func (p *Payment) post(a adjustment, channelName string, sign int64, now moment)
 		r := p.Refunds[i]
 		e.Type, e.RefundNo, e.Amount = "refund."+verb, r.RefundNo, r.Amount
 		a.Amount = -sign * r.Amount
-		others := p.RefundTotal(Refunded) - p.corrected() + min(0, sign*r.Amount)
+		others := p.returned() + min(0, sign*r.Amount)
 		if _, original, err = sale.Refunded(now.day, others, r.Amount); err != nil {
 			return nil, err
 		}
@@ -165,7 +164,7 @@ func PaymentOf(f *dayend.Finding) string {
 // Adjust books or reverses the order or refund of a finding. A repeat changes nothing.
 func (s *Service) Adjust(ctx context.Context, f *dayend.Finding, action, reason, by string) error {
 	if PaymentOf(f) == "" {
-		return problem.Conflict("wrong_state", "action", "the case is not about one of this service's orders, so it can only be closed")
+		return problem.Conflict("wrong_state", "action", "the case is not about one of this service's orders, so close it or end it with POST /adjustments")
 	}
 	c, err := s.Settings.Current(ctx)
 	if err != nil {
@@ -176,7 +175,14 @@ func (s *Service) Adjust(ctx context.Context, f *dayend.Finding, action, reason,
 	if day, err := time.Parse("20060102", f.Day); err == nil { // A correction is settled with its day, if that is still open.
 		now.day = day.Format(time.DateOnly)
 	}
-	_, changed, err := s.updatePayment(ctx, PaymentOf(f), func(p *Payment) (accounting.Counters, error) { return p.adjust(f, act, now) })
+	recordsDebts, err := s.Balances.IsAudited(ctx)
+	if err != nil {
+		return err
+	}
+	_, changed, err := s.updatePayment(ctx, PaymentOf(f), func(p *Payment) (accounting.Counters, error) {
+		p.mayOverdraw = recordsDebts
+		return p.adjust(f, act, now)
+	})
 	if changed {
 		s.Log.Warn("reconciliation corrected a payment", "number", f.Key, "action", act.Action, "by", act.By, "reason", act.Reason)
 	}

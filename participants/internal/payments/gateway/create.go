@@ -23,7 +23,7 @@ func (s *Service) create(ctx context.Context, from Caller, in paymentRequest) (p
 		return nil, err
 	}
 	id := PaymentID(from.ID, in.OrderNo)
-	ids := []string{PaymentAccount(id), historyAccount(from.ID, "payer", in.Payer), historyAccount(from.ID, "card", in.CardToken)}
+	ids := []string{PaymentAccount(id), historyAccount(from.ID, "payer", in.Payer), historyAccount(from.ID, "card", in.CardToken), store.MerchantAccount(from.ID)}
 	var score *float64
 	err = store.Retry(ctx, func() error {
 		accounts, err := s.Store.Read(ctx, ids...)
@@ -39,6 +39,9 @@ func (s *Service) create(ctx context.Context, from Caller, in paymentRequest) (p
 		}
 		c, err := s.Settings.Current(ctx)
 		if err != nil {
+			return err
+		}
+		if from.Merchant, err = s.Settings.MerchantIn(from.ID, accounts[3]); err != nil { // This region's replica may have an earlier fee.
 			return err
 		}
 		if p, err = s.draft(c, from, id, in); err != nil {
@@ -61,6 +64,7 @@ func (s *Service) create(ctx context.Context, from Caller, in paymentRequest) (p
 		}
 		s.chooseFirst(c, p)
 		created := s.Store.Write(ids[0], accounts[0], p)
+		created.Add = map[string]int64{counterFeeVersion: from.Version}
 		if err := s.commitPayment(ctx, core.Stake{}, p, append(changes, created)); err != nil {
 			p.unchoose()
 			return err
@@ -97,7 +101,7 @@ func (s *Service) addToHistories(ctx context.Context, c *settings.Settings, p *P
 // draft returns a payment with its terms and possible channels.
 func (s *Service) draft(c *settings.Settings, from Caller, id string, in paymentRequest) (_ *Payment, err error) {
 	if from.Disabled {
-		return nil, problem.Refused("merchant_disabled", "", "the merchant may not create payments")
+		return nil, errDisabled()
 	}
 	now := s.Store.Clock()
 	p := &Payment{ID: id, Merchant: from.ID, Request: in, Created: now, Expires: now.Add(time.Duration(in.ExpiresIn) * time.Second), Capture: !in.ManualCapture}

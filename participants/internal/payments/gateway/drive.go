@@ -67,9 +67,9 @@ func (s *Service) onAttempt(ctx context.Context, seen *Payment, edit func(*Payme
 
 type channelCall func(channel.Channel, context.Context, channel.Order) (channel.Result, error)
 
-// call makes one call to the channel of the latest attempt.
+// call makes one call to the channel of the collecting attempt.
 func (s *Service) call(ctx context.Context, c *settings.Settings, p *Payment, f channelCall) (channel.Result, error) {
-	name := p.last().Channel
+	name := p.collecting().Channel
 	adapter, known := s.Channels[name]
 	if !known {
 		return channel.Result{}, fmt.Errorf("channel %s is missing from this process's channels file", name)

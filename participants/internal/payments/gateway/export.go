@@ -137,11 +137,11 @@ func (p *Payment) orderRows(channelName string) (rows []OrderRow) {
 	}
 	for _, r := range p.Refunds {
 		switch {
-		case p.last().Channel != channelName:
+		case p.collecting().Channel != channelName:
 		case !r.AcceptedAt.IsZero() && r.State != Failed: // The statement lists it once, on the day of its acceptance.
-			add(p.last().OrderID, r.ID, r.Amount, Refunded, r.Created, r.AcceptedAt)
+			add(p.collecting().OrderID, r.ID, r.Amount, Refunded, r.Created, r.AcceptedAt)
 		default:
-			add(p.last().OrderID, r.ID, r.Amount, r.State, r.Created, r.RefundedAt)
+			add(p.collecting().OrderID, r.ID, r.Amount, r.State, r.Created, r.RefundedAt)
 		}
 	}
 	return rows

@@ -50,6 +50,11 @@ type Balances interface {
 	CheckTopUp(ctx context.Context, buyer, currency string, amount int64) (claimsBuyer bool, _ error)
 	// CheckReservation returns a problem unless a payment may name a reservation's id.
 	CheckReservation(ctx context.Context, merchant, orderNo, id string) error
+	// CheckUnreserved returns a problem if an order number has a reservation.
+	CheckUnreserved(ctx context.Context, merchant, orderNo string) error
+	// IsAudited reports whether the deployment has core.AuditedFormat. RequireAudited returns a problem unless it has.
+	IsAudited(ctx context.Context) (bool, error)
+	RequireAudited(ctx context.Context, feature string) error
 	PayerHistory(merchant, payer string) risk.SharedHistory
 }
 

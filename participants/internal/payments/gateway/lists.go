@@ -19,6 +19,9 @@ import (
 // an older release would drop that, and then take an edit that changed nothing for its own commit.
 const postedPrefix = "posted|"
 
+// counterFeeVersion has the version of the merchant's settings that gave the fee. It is a counter for the same reason.
+const counterFeeVersion = "fee_version"
+
 // learnedWithin bounds how long after a channel's time an older release is assumed to have posted the result.
 const learnedWithin = 3 * time.Hour
 
@@ -44,18 +47,27 @@ func Entries(a store.Account) ([]accounting.Entry, error) {
 	return p.entries(a), err
 }
 
-func (p *Payment) entries(a store.Account) (all []accounting.Entry) {
+func (p *Payment) entries(a store.Account) []accounting.Entry {
 	if p.Request.TopUp != "" {
 		return nil
 	}
+	return p.Postings(a)
+}
+
+// Postings is Entries that includes a top-up's. a is the payment's account.
+func (p *Payment) Postings(a store.Account) (all []accounting.Entry) {
 	add := func(id, kind, number string, r *refund, at time.Time, legs []accounting.Leg, count int64) *accounting.Entry {
 		e := accounting.Entry{
 			ID: id, Type: kind, Method: string(p.Request.Method), Payment: p.ID, OrderNo: p.Request.OrderNo, AtMS: at.UnixMilli(),
 			Line: accounting.LineOf(legs, p.Terms.Currency, r != nil, count),
+			Legs: legs, Merchant: cmp.Or(p.Claimant, p.Merchant), Buyer: p.Request.TopUp, Rate: p.Terms.Rate,
 		}
 		if r != nil {
-			e.RefundNo = r.RefundNo
+			e.RefundNo, e.ChannelNo = r.RefundNo, r.ID
+		} else {
+			e.FeeVersion, e.ChannelNo = a.Counters[counterFeeVersion], p.collecting().OrderID
 		}
+		e.ChannelReference = p.collecting().Reference
 		p.estimateTimes(&e, number, a.UpdatedMS)
 		all = append(all, e)
 		return &all[len(all)-1]
@@ -78,6 +90,7 @@ func (p *Payment) entries(a store.Account) (all []accounting.Entry) {
 			verb, count = ".reversed", -1
 		}
 		e := add(made.eventID(), subject+verb, "", refunds[made.Number], made.At, made.Legs, count)
+		e.Author = made.author()
 		e.DayMS, e.OtherDayMS, e.LatestMS = listedAt.UnixMilli(), e.AtMS, e.PostedMS
 	}
 	for i := range all {
@@ -95,6 +108,7 @@ func (p *Payment) estimateTimes(e *accounting.Entry, number string, updatedMS in
 		if decided.Number == number && decided.Action == actionSucceeded { // Day end posts it on the statement's day, and an operator on that of the decision.
 			e.PostedMS, e.LatestMS = decided.At.UnixMilli(), decided.At.UnixMilli()
 			e.DayMS, e.OtherDayMS = e.PostedMS, e.AtMS
+			e.Author = decided.author()
 		}
 	}
 }
@@ -119,10 +133,11 @@ func Items(account string, a store.Account) ([]listing.Item, error) {
 	if p == nil || err != nil {
 		return nil, err
 	}
-	in, state := p.Request, string(p.State())
+	result, reason := p.result()
+	in, state := p.Request, string(result)
 	items := []listing.Item{{Account: account, AtMS: p.Created.UnixMilli(), Class: listing.ClassOf(string(in.Method), state), Merchant: p.Merchant, Buyer: in.Payer, Payment: &listing.Payment{
-		ID: p.ID, Merchant: cmp.Or(p.Claimant, p.Merchant), OrderNo: in.OrderNo, Method: string(in.Method), State: state, Reason: p.Reason, Buyer: in.Payer, TopUp: in.TopUp,
-		Amount: in.Amount, Currency: in.Currency, Refunded: p.RefundTotal(Refunded), Corrected: p.corrected(), Created: p.Created, PaidAt: p.PaidAt, Channel: p.last().Channel,
+		ID: p.ID, Merchant: cmp.Or(p.Claimant, p.Merchant), OrderNo: in.OrderNo, Method: string(in.Method), State: state, Reason: reason, Buyer: in.Payer, TopUp: in.TopUp,
+		Amount: in.Amount, Currency: in.Currency, Refunded: p.refunded(), Corrected: p.corrected(), Adjusted: p.adjustedTotal(), Created: p.Created, PaidAt: p.paidAt(), Channel: p.collecting().Channel,
 	}}}
 	for _, e := range p.entries(a) {
 		items = append(items, listing.Item{Account: account, Name: e.ID, AtMS: e.PostedMS, Class: listing.Posted, Merchant: p.Merchant, Entry: &e})
@@ -131,10 +146,32 @@ func Items(account string, a store.Account) ([]listing.Item, error) {
 		m.Currency, m.Merchant, m.Payment, m.OrderNo = in.Currency, p.Claimant, p.ID, in.OrderNo
 		items = append(items, listing.Item{Account: account, Name: m.ID, AtMS: m.At.UnixMilli(), Class: listing.Moved, Merchant: p.Merchant, Buyer: in.TopUp, Movement: &m})
 	}
+	for _, action := range p.actions() {
+		action.Merchant, action.Buyer, action.Payment = p.Merchant, in.TopUp, p.ID
+		items = append(items, listing.ItemOf(account, action))
+	}
 	return items, nil
 }
 
-// topUpMovements add up to the Credit of the payment's stake.
+// actions returns the payment's part of the audit trail.
+func (p *Payment) actions() (all []accounting.Action) {
+	for i, made := range p.Resolutions {
+		all = append(all, accounting.Action{
+			ID: fmt.Sprint(made.Number, "-", i+1), Type: "payment.resolved", Author: made.author(), Number: made.Number,
+			Old: accounting.Values{"state": Processing}, New: accounting.Values{"action": made.Action},
+		})
+	}
+	for _, made := range p.Adjustments {
+		isPosted := made.Action == ActionBook
+		all = append(all, accounting.Action{
+			ID: made.eventID(), Type: "payment.corrected", Author: made.author(), Number: made.Number, Amount: made.Amount, Currency: p.Request.Currency,
+			Old: accounting.Values{"posted": !isPosted}, New: accounting.Values{"posted": isPosted},
+		})
+	}
+	return all
+}
+
+// topUpMovements add up to the Credit of the payment's stake, apart from Adjusted. Each adjustment lists its own.
 func (p *Payment) topUpMovements() (all []listing.Movement) {
 	if p.Request.TopUp == "" {
 		return nil
@@ -152,7 +189,7 @@ func (p *Payment) topUpMovements() (all []listing.Movement) {
 		}
 	}
 	for _, made := range p.Adjustments {
-		all = append(all, listing.Movement{ID: made.eventID(), Type: "top_up_correction", Amount: made.Amount, At: made.At})
+		all = append(all, listing.Movement{ID: made.eventID(), Type: "top_up_correction", Amount: made.Amount, At: made.At, By: made.By, Reason: made.Reason})
 	}
 	return all
 }

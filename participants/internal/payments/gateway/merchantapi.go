@@ -25,6 +25,10 @@ type Caller struct {
 	*settings.Merchant
 }
 
+func errDisabled() error {
+	return problem.Refused("merchant_disabled", "", "the merchant may not create or collect payments")
+}
+
 // advance drives a payment for up to RequestWait and returns its state then.
 func (s *Service) advance(ctx context.Context, p *Payment) (*Payment, error) {
 	if p.Outcome != "" && p.RefundTotal(Processing) == 0 {
@@ -118,7 +122,12 @@ func (s *Service) PostChallenge(r *http.Request, from Caller) (any, error) {
 	} else if in.Passed == nil {
 		return nil, problem.Invalid("passed", "it must be true or false")
 	}
-	p, err := s.act(r, from, func(p *Payment) error { return p.completeChallenge(*in.Passed, s.Store.Clock()) })
+	p, err := s.act(r, from, func(p *Payment) error {
+		if from.Disabled && *in.Passed && p.State() == Challenged {
+			return errDisabled()
+		}
+		return p.completeChallenge(*in.Passed, s.Store.Clock())
+	})
 	return answer(p, Paid, err)
 }
 
@@ -127,7 +136,12 @@ func (s *Service) PostCapture(r *http.Request, from Caller) (any, error) {
 	if err := noFields(r); err != nil {
 		return nil, err
 	}
-	p, err := s.act(r, from, func(p *Payment) error { return p.requestCapture(s.Store.Clock()) })
+	p, err := s.act(r, from, func(p *Payment) error {
+		if from.Disabled && p.State() == Authorized {
+			return errDisabled()
+		}
+		return p.requestCapture(s.Store.Clock())
+	})
 	return answer(p, Paid, err)
 }
 
@@ -169,12 +183,22 @@ func (s *Service) PostRefund(r *http.Request, from Caller) (any, error) {
 		if p.Request.TopUp != "" {
 			return problem.Refused("top_up", "", "a merchant's signature cannot debit a buyer; refund a top-up at the private address")
 		}
-		if isNew := p.refundNumbered(in.RefundNo) == nil; isNew && p.Outcome == Paid && s.Channels[p.last().Channel] == nil {
-			return problem.Unavailable("no refund was started, because channel %s is missing from this process's channels file", p.last().Channel)
-		}
-		return p.requestRefund(in, s.Store.Clock())
+		return s.requestRefund(r.Context(), p, in)
 	})
 	return answerRefund(p, in, err)
+}
+
+func (s *Service) requestRefund(ctx context.Context, p *Payment, in RefundRequest) error {
+	switch name := p.collecting().Channel; {
+	case p.refundNumbered(in.RefundNo) != nil, !p.isCollected():
+	case s.Channels[name] == nil:
+		return problem.Unavailable("no refund was started, because channel %s is missing from this process's channels file", name)
+	case p.isCorrected(): // An older process would post it without the correction.
+		if err := s.Balances.RequireAudited(ctx, "the refund of a corrected payment"); err != nil {
+			return err
+		}
+	}
+	return p.requestRefund(in, s.Store.Clock())
 }
 
 // RefundStatus is the HTTP status for each state of a refund.
@@ -191,5 +215,5 @@ func answerRefund(p *Payment, in RefundRequest, err error) (any, error) {
 	if err := p.refundOverturned(result); err != nil {
 		return nil, err
 	}
-	return problem.WithStatus(RefundStatus[result.State], result.view(p.Request.Currency)), nil
+	return problem.WithStatus(RefundStatus[result.State], p.refundView(result)), nil
 }

@@ -30,7 +30,7 @@ func (p *Payment) messages() (all []messages.Message) {
 		if at.IsZero() {
 			continue
 		}
-		m := messages.Message{Event: n.Event, Method: p.Request.Method, Buyer: p.Request.Payer, TopUp: p.Request.TopUp, AtMS: at.UnixMilli()}
+		m := messages.Message{Event: n.Event, Method: p.Request.Method, Buyer: p.Request.Payer, TopUp: p.Request.TopUp, Order: p.Request.Order, AtMS: at.UnixMilli()}
 		m.Merchant = cmp.Or(p.Claimant, p.Merchant)
 		if m.Type == messages.TypePaid {
 			m.Fee = p.Terms.Fee
@@ -50,7 +50,7 @@ func Movements(a store.Account) (merchant string, hasClaim bool, all []messages.
 	return p.Merchant, p.Claimant != "", p.messages(), err
 }
 
-// Terms reads the settlement terms of payments from this region's database.
+// Terms reads the settlement terms of payments from this region's database, by the ids of their messages.
 func (s *Service) Terms(ctx context.Context, ids []string) (map[string]accounting.Terms, error) {
 	accounts := make([]string, len(ids))
 	for i, id := range ids {
@@ -63,14 +63,20 @@ func (s *Service) Terms(ctx context.Context, ids []string) (map[string]accountin
 	terms := map[string]accounting.Terms{}
 	for i, id := range ids {
 		reading := found[accounts[i]]
-		p, err := store.Decode[struct{ Terms accounting.Terms }](reading.State)
+		p, err := store.Decode[Payment](reading.State)
 		if err := cmp.Or(reading.Err, err); err != nil {
 			return nil, fmt.Errorf("payment %s: %w", id, err)
 		}
 		if reading.State.Version == 0 {
 			return nil, fmt.Errorf("payment %s has not reached this region yet", id)
 		}
-		terms[id] = p.Terms
+		for _, e := range p.Postings(reading.State) {
+			gross := e.Line.Gross + e.Line.Refunded
+			if p.Request.TopUp != "" {
+				gross = e.Line.Amount + e.Line.RefundAmount
+			}
+			terms[e.ID] = accounting.Terms{Currency: p.Terms.Currency, Gross: max(gross, -gross)}
+		}
 	}
 	return terms, nil
 }

@@ -71,9 +71,14 @@ type Payment struct {
 	Adjustments []adjustment `json:"adjustments,omitempty"`
 	// ClaimsBuyer marks a top-up that keeps its buyer from being closed. One from before data format 5 does not.
 	ClaimsBuyer bool `json:"claims_buyer,omitempty"`
+	// These require the balances' data format 6. Unrelated is core.Stake.Unrelated.
+	Unrelated bool             `json:"unrelated,omitempty"`
+	Adjusted  []adjustedAmount `json:"adjusted,omitempty"`
 
 	// written is the version that this process has just committed, if any. The next step can start from it without a read.
 	written store.Record
+	// mayOverdraw is core.Stake.MayOverdraw for the next commit.
+	mayOverdraw bool
 	// chosen reports the result of Start to the router. It is set only in the copy whose commit permits that call.
 	chosen func(error)
 }
@@ -147,7 +152,7 @@ func (a *attempt) open() bool {
 	return a.State != "" && a.State != Paid && a.State != Failed && a.State != Closed
 }
 
-// State returns the state that clients see.
+// State returns the state without corrections; see result.
 func (p *Payment) State() State {
 	switch last := p.last().State; {
 	case p.Outcome != "":
@@ -160,9 +165,9 @@ func (p *Payment) State() State {
 	return Processing
 }
 
-// order returns what the channel knows about the latest attempt.
+// order returns what the channel knows about the collecting attempt.
 func (p *Payment) order() channel.Order {
-	a, r := p.last(), p.Request
+	a, r := p.collecting(), p.Request
 	return channel.Order{
 		ID: a.OrderID, Amount: r.Amount, Currency: r.Currency, Description: r.Description, CardToken: r.CardToken,
 		Created: a.Created, Expires: p.Expires, Reference: a.Reference, Approval: a.Approval,
@@ -171,7 +176,7 @@ func (p *Payment) order() channel.Order {
 }
 
 func (p *Payment) sale() accounting.Sale {
-	return accounting.Sale{Channel: p.last().Channel, Currency: p.Request.Currency, Amount: p.Request.Amount, Terms: p.Terms, TopUp: p.Request.TopUp != ""}
+	return accounting.Sale{Channel: p.collecting().Channel, Currency: p.Request.Currency, Amount: p.Request.Amount, Terms: p.Terms, TopUp: p.Request.TopUp != ""}
 }
 
 // RefundTotal sums the refunds in the given states.

@@ -33,6 +33,9 @@ type PaymentView struct {
 	TopUp         string           `json:"top_up,omitempty"`
 	// Corrected is what reconciliation has added to the amount that the channel collected.
 	Corrected int64 `json:"corrected,omitempty"`
+	// Adjusted is the same for operators' adjustments, such as chargebacks.
+	Adjusted   int64 `json:"adjusted,omitempty"`
+	Refundable int64 `json:"refundable"`
 }
 
 type attemptView struct {
@@ -58,17 +61,19 @@ type RefundView struct {
 	Currency   string           `json:"currency"`
 }
 
-func (r *refund) view(currency string) RefundView {
-	return RefundView{r.RefundRequest, r.ID, r.State, r.Code, r.Created, r.RefundedAt, r.Legs, r.Review, r.Refusal, currency}
+func (p *Payment) refundView(r *refund) RefundView {
+	state, code := p.refundResult(r)
+	return RefundView{r.RefundRequest, r.ID, state, code, r.Created, r.RefundedAt, r.Legs, r.Review, r.Refusal, p.Request.Currency}
 }
 
 // View returns the payment as its merchant sees it.
 func (p *Payment) View() PaymentView {
+	state, reason := p.result()
 	v := PaymentView{
-		ID: p.ID, Merchant: p.Merchant, OrderNo: p.Request.OrderNo, State: p.State(), Reason: p.Reason, Method: p.Request.Method,
-		Amount: p.Request.Amount, Currency: p.Request.Currency, Refunded: p.RefundTotal(Refunded), Created: p.Created, Expires: p.Expires, PaidAt: p.PaidAt,
+		ID: p.ID, Merchant: p.Merchant, OrderNo: p.Request.OrderNo, State: state, Reason: reason, Method: p.Request.Method,
+		Amount: p.Request.Amount, Currency: p.Request.Currency, Refunded: p.refunded(), Created: p.Created, Expires: p.Expires, PaidAt: p.paidAt(),
 		Risk: p.Risk, Route: p.Route, Terms: p.Terms, Attempts: []attemptView{}, Legs: p.Legs, Notifications: p.Notices,
-		TopUp: p.Request.TopUp, Corrected: p.corrected(),
+		TopUp: p.Request.TopUp, Corrected: p.corrected(), Adjusted: p.adjustedTotal(), Refundable: p.refundable(),
 	}
 	if v.State == AwaitingPayer {
 		v.PayURL = p.last().PayURL
@@ -77,7 +82,7 @@ func (p *Payment) View() PaymentView {
 		v.Attempts = append(v.Attempts, attemptView{a.Channel, a.OrderID, a.State, a.Reference, a.Code, a.Review})
 	}
 	for _, r := range p.Refunds {
-		v.Refunds = append(v.Refunds, r.view(p.Request.Currency))
+		v.Refunds = append(v.Refunds, p.refundView(r))
 	}
 	return v
 }

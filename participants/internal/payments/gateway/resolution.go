@@ -49,6 +49,10 @@ type resolution struct {
 	At time.Time `json:"at"`
 }
 
+func (r resolution) author() accounting.Author {
+	return accounting.Author{By: r.By, Reason: r.Reason, At: r.At}
+}
+
 // PostResolution serves POST /payments/{id}/resolve.
 func (s *Service) PostResolution(r *http.Request) (any, error) {
 	in, err := jsonapi.Decode[resolutionRequest](r.Body)

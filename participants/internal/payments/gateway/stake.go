@@ -5,12 +5,13 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"slices"
 	"time"
 
-	"github.com/lockstep-tx/lockstep/participants/internal/jsonapi"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/core"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/problem"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/store"
+	api "github.com/lockstep-tx/lockstep/participants/payment"
 )
 
 // stake derives what the payment has changed in the balance service. Each commit of the payment carries the difference,
@@ -19,23 +20,24 @@ func (p *Payment) stake() core.Stake {
 	if p.Claimant == "" {
 		return core.Stake{}
 	}
-	st := core.Stake{Merchant: p.Claimant, OrderNo: p.Request.OrderNo, Buyer: p.Request.TopUp, Currency: p.Request.Currency, Collected: p.Outcome == Paid}
-	for _, a := range p.Adjustments {
-		if orderIDPattern.MatchString(a.Number) {
-			st.Collected = a.Action == ActionBook
-		}
-	}
+	st := core.Stake{Merchant: p.Claimant, OrderNo: p.Request.OrderNo, Buyer: p.Request.TopUp, Currency: p.Request.Currency, Collected: p.isCharged()}
 	st.Claimed = p.Outcome == "" || st.Collected
 	st.Reservation = p.Request.Order != ""
+	st.Unrelated = p.Unrelated
+	if p.paysOtherOrder() {
+		st.OtherOrder = core.ReservationAccount(p.Claimant, p.Request.Order)
+	}
 	if st.Buyer == "" {
 		return st
 	}
 	st.ClaimsBuyer = p.ClaimsBuyer && p.mayCreditBuyer()
-	st.Credit = p.corrected()
-	if p.Outcome == Paid {
-		st.Credit += p.Request.Amount - p.RefundTotal(Processing, Refunded)
-	}
+	st.Credit = p.kept() - p.RefundTotal(Processing)
+	st.MayOverdraw = p.mayOverdraw
 	return st
+}
+
+func (p *Payment) paysOtherOrder() bool {
+	return p.Request.Order != "" && p.Request.Order != api.OrderID(p.Claimant, p.Request.OrderNo)
 }
 
 // HasReleasedOrder reports whether the payment has ended unpaid, so that a balance payment may have its order number.
@@ -60,10 +62,30 @@ func (s *Service) commitPayment(ctx context.Context, before core.Stake, p *Payme
 		branches[len(branches)-1].After = []string{"1"}
 	}
 	err = s.Store.CommitWith(ctx, labels, branches, changes...)
-	if abort, ok := errors.AsType[store.AbortError](err); ok {
-		return cmp.Or(core.StakeRefusal(abort.Transaction), err)
+	if abort, ok := errors.AsType[store.AbortError](err); ok && core.StakeRefusal(abort.Transaction) != nil {
+		return cmp.Or(s.checkUnchanged(ctx, p, changes), core.StakeRefusal(abort.Transaction))
 	}
 	return err
+}
+
+// checkUnchanged returns store.ErrConflict if a copy of the request may have caused a refusal by claiming the order first.
+func (s *Service) checkUnchanged(ctx context.Context, p *Payment, changes []store.Change) error {
+	own := changes[slices.IndexFunc(changes, func(c store.Change) bool { return c.Account == PaymentAccount(p.ID) })]
+	stored, err := s.Store.Read(ctx, own.Account)
+	if err == nil && (stored[0].Pending > 0 || stored[0].Version >= own.Write.Version) {
+		return store.ErrConflict
+	}
+	return err
+}
+
+// ClaimOf returns the channel payment that holds an order number in this region's database, or nil.
+func (s *Service) ClaimOf(ctx context.Context, merchant, orderNo string) (*Payment, error) {
+	stored, _, readErr := s.Store.Local(ctx, PaymentAccount(PaymentID(merchant, orderNo)))
+	p, err := store.Decode[*Payment](stored)
+	if err := cmp.Or(readErr, err); err != nil || p == nil || !p.stake().Claimed {
+		return nil, err
+	}
+	return p, nil
 }
 
 // checkStake returns a problem if a new payment cannot have its top-up or its reservation.
@@ -77,7 +99,16 @@ func (s *Service) checkStake(ctx context.Context, from Caller, p *Payment) (err 
 	default:
 		p.ClaimsBuyer, err = s.Balances.CheckTopUp(ctx, in.TopUp, in.Currency, in.Amount)
 	}
-	return err
+	if err != nil || p.Request.TopUp == "" && !p.paysOtherOrder() {
+		return err
+	}
+	if p.Unrelated, err = s.Balances.IsAudited(ctx); err != nil || p.Unrelated { // The claim checks it under the order's lock.
+		return err
+	}
+	if p.paysOtherOrder() {
+		return problem.Unavailable("the data format is being switched")
+	}
+	return s.Balances.CheckUnreserved(ctx, p.Claimant, p.Request.OrderNo)
 }
 
 // mayCreditBuyer reports whether a top-up is open, or has a refund that is open and may fail.
@@ -99,16 +130,12 @@ func (s *Service) CheckNoOpenTopUp(ctx context.Context, buyer string) error {
 }
 
 // PostOperatorRefund refunds any channel payment, including a top-up.
-func (s *Service) PostOperatorRefund(r *http.Request) (any, error) {
-	in, err := jsonapi.Decode[RefundRequest](r.Body)
-	if err != nil {
-		return nil, err
-	}
+func (s *Service) PostOperatorRefund(r *http.Request, in RefundRequest) (any, error) {
 	ctx, cancel := context.WithTimeout(r.Context(), store.RequestTimeout)
 	defer cancel()
 	p, err := s.OwnPayment(ctx, "", r.PathValue("id"))
 	if err == nil {
-		p, err = s.act(r.WithContext(ctx), Caller{ID: p.Merchant}, func(p *Payment) error { return p.requestRefund(in, s.Store.Clock()) })
+		p, err = s.act(r.WithContext(ctx), Caller{ID: p.Merchant}, func(p *Payment) error { return s.requestRefund(ctx, p, in) })
 	}
 	return answerRefund(p, in, err)
 }

@@ -20,6 +20,7 @@ const (
 	reasonExpired         = "expired"
 	reasonMerchant        = "closed_by_merchant"
 	reasonOperator        = "failed_by_operator"
+	reasonReversed        = "reversed"
 	reasonChannelClosed   = "closed_by_channel"
 )
 
@@ -133,7 +134,7 @@ func (p *Payment) refundAnswered(r *refund, result channel.Result, now moment) (
 	r.AcceptedAt = cmp.Or(r.AcceptedAt, result.Accepted)
 	switch result.State {
 	case channel.Refunded:
-		r.Legs, posting, err = p.sale().Refunded(now.day, p.RefundTotal(Refunded), r.Amount)
+		r.Legs, posting, err = p.sale().Refunded(now.day, p.returned(), r.Amount)
 		r.State, r.RefundedAt = Refunded, cmp.Or(result.Time, now.Time).UTC()
 	case channel.Declined:
 		r.State, r.Code = Failed, result.Code

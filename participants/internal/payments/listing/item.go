@@ -26,6 +26,12 @@ type Item struct {
 	Payment  *Payment
 	Movement *Movement
 	Entry    *accounting.Entry
+	Action   *accounting.Action
+}
+
+// ItemOf returns the item of a record of the audit trail.
+func ItemOf(account string, a accounting.Action) Item {
+	return Item{Account: account, Name: "audit " + a.ID, AtMS: a.At.UnixMilli(), Class: Audited, Merchant: a.Merchant, Buyer: a.Buyer, Action: &a}
 }
 
 // Payment is a payment of any method in a list.
@@ -45,6 +51,7 @@ type Payment struct {
 	Currency  string    `json:"currency"`
 	Refunded  int64     `json:"refunded"`
 	Corrected int64     `json:"corrected,omitempty"`
+	Adjusted  int64     `json:"adjusted,omitempty"`
 	Created   time.Time `json:"created"`
 	PaidAt    time.Time `json:"paid_at,omitzero"`
 }
@@ -61,6 +68,10 @@ type Movement struct {
 	OrderNo  string    `json:"order_no,omitempty"`
 	// Number is the client's number for a refund, deposit or withdrawal.
 	Number string `json:"number,omitempty"`
+	// Other is the other buyer of a transfer.
+	Other  string `json:"other_buyer,omitempty"`
+	By     string `json:"by,omitempty"`
+	Reason string `json:"reason,omitempty"`
 }
 
 // Class is what a list selects, besides a merchant, a buyer and a time. A list merges one index range for each of its classes,
@@ -74,6 +85,8 @@ const (
 	PaidAndMoved Class = 2
 	// Posted is a channel payment's Entry.
 	Posted Class = 3
+	// Audited is an Action.
+	Audited Class = 4
 )
 
 // Methods and States are the values of a Payment. Their positions are stored, so append new ones.

@@ -21,7 +21,7 @@ import (
 // Message is what subscribers receive for a payment or refund.
 type Message struct {
 	Event
-	Method channel.Kind     `json:"method"`
+	Method channel.Kind     `json:"method,omitempty"`
 	Buyer  string           `json:"buyer,omitempty"`
 	TopUp  string           `json:"top_up,omitempty"`
 	Items  []inventory.Item `json:"items,omitempty"`
@@ -32,6 +32,16 @@ type Message struct {
 	AtMS int64 `json:"at_ms"`
 	// Earlier marks income that an operator has adopted. It is booked, but not sent.
 	Earlier bool `json:"earlier,omitempty"`
+	// SettlementCurrency is the currency of Fee and Gross. Gross is Amount in it. A batch stores them only for an adjustment.
+	SettlementCurrency string `json:"settlement_currency,omitempty"`
+	Gross              int64  `json:"gross,omitempty"`
+	// FeeVersion is the version of the merchant's settings that gave a balance payment its fee.
+	FeeVersion int64 `json:"fee_version,omitempty"`
+	// Order is the reservation that a channel payment has named.
+	Order string `json:"order,omitempty"`
+	// Number is the client's number of a deposit, withdrawal, transfer or adjustment. To has received a transfer.
+	Number string `json:"number,omitempty"`
+	To     string `json:"to,omitempty"`
 }
 
 // The types of message, beside those of adjustments.
@@ -47,7 +57,7 @@ type Sender struct {
 	Client   *signing.Client
 	// Publish writes messages to a Kafka topic, and returns once it has all of them. It may be nil.
 	Publish func(ctx context.Context, topic string, keys []string, values [][]byte) error
-	// Terms returns the settlement terms of channel payments, by id.
+	// Terms returns the settlement currency and gross of each message of some channel payments, by its id.
 	Terms func(ctx context.Context, payments []string) (map[string]accounting.Terms, error)
 	// EditNotices changes the notices of another package's document, and commits it. It has a function for each such kind.
 	EditNotices map[string]func(ctx context.Context, account string, edit func(Notices) error) error

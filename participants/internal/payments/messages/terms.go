@@ -3,23 +3,19 @@ package messages
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/accounting"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/settings"
 )
 
-// outgoing is a Message as it is sent. Its other fields follow from the payment and never change, so no batch stores them.
-type outgoing struct {
-	Message
-	// SettlementCurrency is the currency of Fee and Gross. Gross is a payment's amount in it.
-	SettlementCurrency string `json:"settlement_currency,omitempty"`
-	Gross              int64  `json:"gross,omitempty"`
-}
+type outgoing = Message
 
-// withTerms adds the settlement terms to a batch's messages.
-func (s *Sender) withTerms(ctx context.Context, batch []Message) ([]outgoing, error) {
+// withTerms adds the settlement terms to a batch's messages. They follow from the payment and never change, so no batch stores them.
+func (s *Sender) withTerms(ctx context.Context, batch []Message) ([]Message, error) {
 	var ids []string
 	for _, m := range batch {
-		if m.Type == TypePaid && m.Method != accounting.Balance {
+		if settings.IsMethod(m.Method) {
 			ids = append(ids, m.Payment)
 		}
 	}
@@ -27,15 +23,15 @@ func (s *Sender) withTerms(ctx context.Context, batch []Message) ([]outgoing, er
 	if err != nil {
 		return nil, fmt.Errorf("read the terms of %d payments: %w", len(ids), err)
 	}
-	all := make([]outgoing, len(batch))
+	all := slices.Clone(batch)
 	for i, m := range batch {
-		switch all[i].Message = m; {
-		case m.Type == TypePaid && m.Method != accounting.Balance:
-			all[i].SettlementCurrency, all[i].Gross = terms[m.Payment].Currency, terms[m.Payment].Gross
-		case m.Type == TypePaid:
+		switch own, isKnown := terms[m.ID]; {
+		case m.Method == accounting.Balance:
 			all[i].SettlementCurrency, all[i].Gross = m.Currency, m.Amount
-		case m.Fee != 0: // The refund of a duplicate balance payment.
-			all[i].SettlementCurrency = m.Currency
+		case isKnown:
+			all[i].SettlementCurrency, all[i].Gross = own.Currency, own.Gross
+		case settings.IsMethod(m.Method):
+			return nil, fmt.Errorf("posting %s has not reached this region yet", m.ID)
 		}
 	}
 	return all, nil

@@ -12,6 +12,7 @@ parameters:
   Cycle: {name: cycle, in: path, required: true, description: The settlement's last business day., schema: {type: string, example: "2026-11-20"}}
   StatementFormat: {name: format, in: query, schema: {type: string, enum: [json, csv, html], default: json}}
   EntriesFormat: {name: format, in: query, schema: {type: string, enum: [json, csv], default: json}}
+  Bom: {name: bom, in: query, description: "With false, a CSV file that is not ASCII has no byte order mark.", schema: {type: boolean}}
 
 requestBodies:
   NewRefund:
@@ -52,7 +53,7 @@ schemas:
   Method: {type: string, enum: [balance, card, wechat, alipay]}
   PaymentState:
     type: string
-    description: paid, denied, failed and closed are final. Only a balance payment is refused, and merchants do not see it.
+    description: paid, denied, failed and closed are final, unless day end corrects them. Only a balance payment is refused, and merchants do not see it.
     enum: [challenged, processing, awaiting_payer, authorized, paid, denied, failed, closed, refused]
 
   Problem:
@@ -85,7 +86,7 @@ schemas:
       type:
         type: string
         enum: [payment.paid, payment.denied, payment.failed, payment.closed, refund.refunded, refund.failed,
-          payment.booked, payment.reversed, refund.booked, refund.reversed, settlement.completed]
+          payment.booked, payment.reversed, refund.booked, refund.reversed, settlement.completed, adjustment.chargeback, adjustment.correction]
       merchant: {type: string}
       payment: {type: string}
       order_no: {type: string}
@@ -105,6 +106,9 @@ schemas:
       gross: {$ref: "#/components/schemas/Amount"}
       fee: {$ref: "#/components/schemas/Amount"}
       settlement_currency: {$ref: "#/components/schemas/Currency"}
+      fee_version: {type: integer, format: int64}
+      order: {type: string}
+      number: {type: string, description: An adjustment's number.}
 
   Notification:
     type: object
@@ -121,6 +125,7 @@ schemas:
     properties:
       refund_no: {type: string, minLength: 1, maxLength: 64, description: It identifies the refund within its payment.}
       amount: {type: integer, format: int64, minimum: 1, description: In the payment's currency.}
+      reason: {type: string, maxLength: 200, description: Only an operator may send it. It goes into the audit trail.}
 
   Refund:
     type: object
@@ -189,6 +194,7 @@ schemas:
       corrected: {$ref: "#/components/schemas/Amount"}
       created: {$ref: "#/components/schemas/Time"}
       paid_at: {$ref: "#/components/schemas/Time"}
+      adjusted: {$ref: "#/components/schemas/Amount"}
 
   PaymentPage:
     type: object
@@ -207,6 +213,7 @@ schemas:
       net: {$ref: "#/components/schemas/Amount"}
       amount: {$ref: "#/components/schemas/Amount"}
       carried_out: {$ref: "#/components/schemas/Amount"}
+      held: {type: boolean, description: A payout hold has carried the total.}
 
   Line:
     type: object
@@ -231,7 +238,7 @@ schemas:
     required: [type, channel, amount, currency, gross, fee, net, settlement_currency]
     properties:
       id: {type: string, description: The id of its event.}
-      type: {type: string, enum: [payment.paid, refund.refunded, payment.booked, payment.reversed, refund.booked, refund.reversed, difference]}
+      type: {type: string, enum: [payment.paid, refund.refunded, payment.booked, payment.reversed, refund.booked, refund.reversed, adjustment.chargeback, adjustment.correction, difference]}
       at: {$ref: "#/components/schemas/Time"}
       method: {$ref: "#/components/schemas/Method"}
       channel: {type: string}
@@ -244,6 +251,12 @@ schemas:
       fee: {$ref: "#/components/schemas/Amount"}
       net: {$ref: "#/components/schemas/Amount"}
       settlement_currency: {$ref: "#/components/schemas/Currency"}
+      rate: {type: string}
+      channel_no: {type: string, description: Our number for the order or refund at its channel.}
+      channel_reference: {type: string, description: The channel's own number for the order.}
+      fee_version: {type: integer, format: int64, description: The version of the merchant's settings that gave the fee.}
+      adjustment_no: {type: string}
+      reason: {type: string}
 
   EntryList:
     type: object

@@ -115,7 +115,7 @@ paths:
     get:
       operationId: getStatement
       summary: Get a statement
-      parameters: [{$ref: "#/components/parameters/Cycle"}, {$ref: "#/components/parameters/StatementFormat"}]
+      parameters: [{$ref: "#/components/parameters/Cycle"}, {$ref: "#/components/parameters/StatementFormat"}, {$ref: "#/components/parameters/Bom"}]
       responses:
         "200": {$ref: "#/components/responses/StatementResult"}
         default: {$ref: "#/components/responses/Failure"}
@@ -123,7 +123,7 @@ paths:
     get:
       operationId: getEntries
       summary: Get the payments, refunds and fees behind a payout
-      parameters: [{$ref: "#/components/parameters/Cycle"}, {$ref: "#/components/parameters/EntriesFormat"}]
+      parameters: [{$ref: "#/components/parameters/Cycle"}, {$ref: "#/components/parameters/EntriesFormat"}, {$ref: "#/components/parameters/Bom"}]
       responses:
         "200": {$ref: "#/components/responses/EntriesResult"}
         default: {$ref: "#/components/responses/Failure"}
@@ -188,6 +188,8 @@ components:
         currency: {$ref: "#/components/schemas/Currency"}
         refunded: {$ref: "#/components/schemas/Amount"}
         corrected: {$ref: "#/components/schemas/Amount"}
+        adjusted: {$ref: "#/components/schemas/Amount"}
+        refundable: {$ref: "#/components/schemas/Amount"}
         pay_url: {type: string, description: Show it as a QR code while the state is awaiting_payer.}
         top_up: {type: string}
         created: {$ref: "#/components/schemas/Time"}
@@ -206,6 +208,7 @@ components:
       properties:
         merchant: {type: string}
         last_cycle: {type: string}
+        payouts_held: {type: boolean}
         balances: {type: array, items: {$ref: "#/components/schemas/CurrencyBalance"}}
     CurrencyBalance:
       type: object

@@ -94,7 +94,7 @@ paths:
     get:
       operationId: getStatement
       summary: Get a statement
-      parameters: [{$ref: "#/components/parameters/MerchantID"}, {$ref: "#/components/parameters/Cycle"}, {$ref: "#/components/parameters/StatementFormat"}]
+      parameters: [{$ref: "#/components/parameters/MerchantID"}, {$ref: "#/components/parameters/Cycle"}, {$ref: "#/components/parameters/StatementFormat"}, {$ref: "#/components/parameters/Bom"}]
       responses:
         "200": {$ref: "#/components/responses/StatementResult"}
         default: {$ref: "#/components/responses/Failure"}
@@ -102,7 +102,7 @@ paths:
     get:
       operationId: getEntries
       summary: Get the payments, refunds and fees behind a payout
-      parameters: [{$ref: "#/components/parameters/MerchantID"}, {$ref: "#/components/parameters/Cycle"}, {$ref: "#/components/parameters/EntriesFormat"}]
+      parameters: [{$ref: "#/components/parameters/MerchantID"}, {$ref: "#/components/parameters/Cycle"}, {$ref: "#/components/parameters/EntriesFormat"}, {$ref: "#/components/parameters/Bom"}]
       responses:
         "200": {$ref: "#/components/responses/EntriesResult"}
         default: {$ref: "#/components/responses/Failure"}
@@ -304,6 +304,118 @@ paths:
           description: The case, which has ended.
           content: {application/json: {schema: {$ref: "#/components/schemas/Case"}}}
         default: {$ref: "#/components/responses/Failure"}
+  /settings/versions/{version}:
+    get:
+      operationId: getSettingsVersion
+      summary: Get a version of the settings
+      parameters:
+        - {name: version, in: path, required: true, schema: {type: integer, format: int64}}
+      responses:
+        "200":
+          description: The version.
+          content:
+            application/json: {schema: {$ref: "#/components/schemas/Settings"}}
+        default: {$ref: "#/components/responses/Failure"}
+  /merchants/{id}/versions/{version}:
+    get:
+      operationId: getMerchantVersion
+      summary: Get a version of a merchant
+      parameters:
+        - $ref: "#/components/parameters/MerchantID"
+        - {name: version, in: path, required: true, schema: {type: integer, format: int64}}
+      responses:
+        "200":
+          description: The version.
+          content:
+            application/json: {schema: {$ref: "#/components/schemas/Merchant"}}
+        default: {$ref: "#/components/responses/Failure"}
+  /merchants/{id}/hold:
+    post:
+      operationId: holdPayouts
+      summary: Hold or release a merchant's payouts
+      parameters:
+        - $ref: "#/components/parameters/MerchantID"
+      requestBody:
+        required: true
+        content: {application/json: {schema: {$ref: "#/components/schemas/HoldRequest"}}}
+      responses:
+        "200":
+          description: It applies to the cycles after last_cycle.
+          content:
+            application/json: {schema: {$ref: "#/components/schemas/Hold"}}
+        default: {$ref: "#/components/responses/Failure"}
+  /adjustments:
+    post:
+      operationId: adjust
+      summary: Post a chargeback or another adjustment, once for each number
+      requestBody:
+        required: true
+        content: {application/json: {schema: {$ref: "#/components/schemas/AdjustmentRequest"}}}
+      responses:
+        "200":
+          description: The adjustment.
+          content:
+            application/json: {schema: {$ref: "#/components/schemas/PostedAdjustment"}}
+        default: {$ref: "#/components/responses/Failure"}
+  /adjustments/{number}:
+    get:
+      operationId: getAdjustment
+      summary: Get an adjustment
+      parameters:
+        - {name: number, in: path, required: true, schema: {type: string}}
+      responses:
+        "200":
+          description: The adjustment.
+          content:
+            application/json: {schema: {$ref: "#/components/schemas/PostedAdjustment"}}
+        default: {$ref: "#/components/responses/Failure"}
+  /audit:
+    get:
+      operationId: listActions
+      summary: List the audit trail, newest first
+      parameters:
+        - {name: merchant, in: query, schema: {type: string}}
+        - {name: buyer, in: query, schema: {type: string}}
+        - $ref: "#/components/parameters/From"
+        - $ref: "#/components/parameters/To"
+        - $ref: "#/components/parameters/Limit"
+        - $ref: "#/components/parameters/After"
+      responses:
+        "200":
+          description: A page.
+          content:
+            application/json: {schema: {$ref: "#/components/schemas/ActionPage"}}
+        default: {$ref: "#/components/responses/Failure"}
+  /reports/{day}:
+    get:
+      operationId: getReport
+      summary: Get the platform's daily report
+      parameters:
+        - {name: day, in: path, required: true, schema: {$ref: "#/components/schemas/Day"}}
+        - $ref: "#/components/parameters/StatementFormat"
+      responses:
+        "200":
+          description: The report.
+          content:
+            application/json: {schema: {$ref: "#/components/schemas/Report"}}
+            text/csv: {schema: {type: string}}
+            text/html: {schema: {type: string}}
+        default: {$ref: "#/components/responses/Failure"}
+  /reports/{day}/entries:
+    get:
+      operationId: getReportEntries
+      summary: List the postings behind a daily report
+      parameters:
+        - {name: day, in: path, required: true, schema: {$ref: "#/components/schemas/Day"}}
+        - {name: type, in: query, schema: {type: string}}
+        - $ref: "#/components/parameters/EntriesFormat"
+      responses:
+        "200":
+          description: One row for each posting and currency.
+          content:
+            application/json: {schema: {$ref: "#/components/schemas/ReportEntries"}}
+            text/csv: {schema: {type: string}}
+        default: {$ref: "#/components/responses/Failure"}
 components:
   parameters:
     MerchantID: {name: id, in: path, required: true, schema: {type: string}}
@@ -343,6 +455,8 @@ components:
         notify_retry_seconds: {type: array, minItems: 1, maxItems: 20, items: {type: integer, format: int64, minimum: 1, maximum: 86400}}
         subscribers: {type: object, maxProperties: 16, additionalProperties: {$ref: "#/components/schemas/Subscriber"}}
         manual_day_end: {type: boolean}
+        require_reconciliation: {type: boolean, description: Refuses to pay out uncompared payments without a waiver.}
+        reason: {$ref: "#/components/schemas/Reason"}
     Channel:
       type: object
       required: [currencies]
@@ -400,6 +514,7 @@ components:
           description: The service sets it if the merchant must sign with another id than its own.
           required: [balance_api, public_api]
           properties: {balance_api: {type: string}, public_api: {type: string}}
+        reason: {$ref: "#/components/schemas/Reason"}
     ListedMerchant:
       type: object
       required: [id, settings]
@@ -423,6 +538,7 @@ components:
         last_cycle: {type: string}
         unbooked: {$ref: "#/components/schemas/Amount"}
         unbooked_currency: {$ref: "#/components/schemas/Currency"}
+        hold: {$ref: "#/components/schemas/Author"}
     SettlementRequest:
       type: object
       required: [cycle]
@@ -431,6 +547,8 @@ components:
         merchant: {type: string, description: "Without it, all merchants are settled."}
         early: {type: boolean, description: Allows today's cycle.}
         accept_doubt: {type: boolean}
+        waiver: {type: string, maxLength: 200, description: Why payments may be paid out before their statements are compared.}
+        reason: {$ref: "#/components/schemas/Reason"}
     Settlements:
       type: object
       required: [settlements]
@@ -438,6 +556,8 @@ components:
         settlements: {type: array, items: {$ref: "#/components/schemas/Statement"}}
         failed: {type: object, additionalProperties: {type: string}}
         in_doubt: {type: array, items: {type: string}}
+        uncompared: {type: array, items: {type: object, properties: {channel: {type: string}, day: {type: string}}}}
+        warning: {type: string}
     AdoptionRequest:
       type: object
       required: [reason]
@@ -469,6 +589,8 @@ components:
         currency: {$ref: "#/components/schemas/Currency"}
         refunded: {$ref: "#/components/schemas/Amount"}
         corrected: {$ref: "#/components/schemas/Amount"}
+        adjusted: {$ref: "#/components/schemas/Amount"}
+        refundable: {$ref: "#/components/schemas/Amount"}
         pay_url: {type: string}
         top_up: {type: string}
         created: {$ref: "#/components/schemas/Time"}
@@ -564,13 +686,14 @@ components:
         balance: {$ref: "#/components/schemas/Amount"}
         frozen: {$ref: "#/components/schemas/Amount"}
         points: {type: integer, format: int64}
+        debt: {$ref: "#/components/schemas/Amount"}
     Movement:
       type: object
       description: A debit is negative. at is missing if the time is unknown.
       required: [id, type, amount, currency]
       properties:
         id: {type: string}
-        type: {type: string, enum: [opening, deposit, withdrawal, correction, payment, refund, top_up, top_up_refund, top_up_correction]}
+        type: {type: string, enum: [opening, transfer, adjustment, deposit, withdrawal, correction, payment, refund, top_up, top_up_refund, top_up_correction]}
         amount: {$ref: "#/components/schemas/Amount"}
         currency: {$ref: "#/components/schemas/Currency"}
         at: {$ref: "#/components/schemas/Time"}
@@ -578,6 +701,9 @@ components:
         payment: {type: string}
         order_no: {type: string}
         number: {type: string, description: "The number of a refund, deposit or withdrawal."}
+        other_buyer: {type: string}
+        by: {type: string}
+        reason: {type: string}
     HistoryPage:
       type: object
       required: [entries]
@@ -621,6 +747,9 @@ components:
       properties:
         day: {$ref: "#/components/schemas/Day"}
         early: {type: boolean, description: Allows today.}
+        settle: {type: boolean, description: "With false, it only compares the statements."}
+        waiver: {type: string, maxLength: 200, description: Why payments may be paid out before their statements are compared.}
+        reason: {$ref: "#/components/schemas/Reason"}
     DayReport:
       type: object
       required: [day, channels, settled]
@@ -631,6 +760,7 @@ components:
         early: {type: boolean, description: The day had not ended. It is reconciled again when it has.}
         error: {type: string}
         books_in_doubt: {type: array, description: The merchants that were not settled., items: {type: string}}
+        warning: {type: string}
     ChannelReport:
       type: object
       description: resolved counts the differences that needed no operator, and cases those that were left open.
@@ -641,6 +771,7 @@ components:
         cases: {type: integer}
         error: {type: string, description: Why the statement could not be compared.}
         waived: {type: boolean, description: An operator has closed the case about that error.}
+        at: {$ref: "#/components/schemas/Time"}
     Case:
       type: object
       description: A difference between the payments and a channel's statement. file, part, line and raw locate it in the statement.
@@ -709,3 +840,148 @@ components:
         action: {type: string, enum: [book, reverse, close]}
         reason: {type: string, maxLength: 1000}
         for: {type: string, description: The user on whose behalf a coordinator sends the request.}
+    Reason: {type: string, maxLength: 200, description: It goes into the audit trail.}
+    Author:
+      type: object
+      required: [by, at]
+      properties: &author
+        by: {type: string}
+        reason: {type: string}
+        at: {$ref: "#/components/schemas/Time"}
+    HoldRequest:
+      type: object
+      required: [held, reason]
+      properties:
+        held: {type: boolean}
+        reason: {$ref: "#/components/schemas/Reason"}
+    Hold:
+      type: object
+      required: [held, last_cycle]
+      properties:
+        held: {type: boolean}
+        last_cycle: {type: string}
+    AuditAction:
+      type: object
+      description: old and new have the changed values by name.
+      required: [id, type, by, at]
+      properties: &action
+        <<: *author
+        id: {type: string}
+        type: {type: string}
+        merchant: {type: string}
+        buyer: {type: string}
+        payment: {type: string}
+        number: {type: string}
+        amount: {$ref: "#/components/schemas/Amount"}
+        currency: {$ref: "#/components/schemas/Currency"}
+        old: {type: object, additionalProperties: true}
+        new: {type: object, additionalProperties: true}
+        outcome: {type: string, description: "requested, accepted or refused, if the change is another transaction than this record."}
+    ActionPage:
+      type: object
+      required: [actions]
+      properties:
+        actions: {type: array, items: {$ref: "#/components/schemas/AuditAction"}}
+        next: {type: string}
+    AdjustmentRequest:
+      type: object
+      description: It names at most one of payment, merchant and buyer. A negative amount debits that, and a negative fee is returned.
+      required: [adjustment_no, reason]
+      properties:
+        adjustment_no: {type: string, minLength: 1, maxLength: 64}
+        type: {type: string, description: chargeback or correction., default: correction}
+        payment: {type: string}
+        merchant: {type: string}
+        buyer: {type: string}
+        channel: {type: string}
+        case: {type: string}
+        amount: {$ref: "#/components/schemas/Amount"}
+        currency: {$ref: "#/components/schemas/Currency"}
+        fee: {$ref: "#/components/schemas/Amount"}
+        reason: {$ref: "#/components/schemas/Reason"}
+    PostedAdjustment:
+      type: object
+      required: [id, type, by, at, request, legs]
+      properties:
+        <<: *action
+        request: {$ref: "#/components/schemas/AdjustmentRequest"}
+        legs: {type: array, items: {$ref: "#/components/schemas/Leg"}}
+    Amounts:
+      type: object
+      description: money is the sum of the fields before it. difference is money less the fields after it, and must be 0.
+      required: [channels, bank, payouts, exchange, brought_forward, money, buyers, merchants, fees, adjustments, difference]
+      properties: &amounts
+        channels: {$ref: "#/components/schemas/Amount"}
+        bank: {$ref: "#/components/schemas/Amount"}
+        payouts: {$ref: "#/components/schemas/Amount"}
+        exchange: {$ref: "#/components/schemas/Amount"}
+        brought_forward: {$ref: "#/components/schemas/Amount"}
+        money: {$ref: "#/components/schemas/Amount"}
+        buyers: {$ref: "#/components/schemas/Amount"}
+        merchants: {$ref: "#/components/schemas/Amount"}
+        fees: {$ref: "#/components/schemas/Amount"}
+        adjustments: {$ref: "#/components/schemas/Amount"}
+        difference: {$ref: "#/components/schemas/Amount"}
+    ReportMovement:
+      type: object
+      required: [type, count, channels, bank, payouts, exchange, brought_forward, money, buyers, merchants, fees, adjustments, difference]
+      properties:
+        <<: *amounts
+        type: {type: string}
+        channel: {type: string}
+        count: {type: integer, format: int64}
+    Sheet:
+      type: object
+      required: [currency, opening, movements, closing]
+      properties:
+        currency: {$ref: "#/components/schemas/Currency"}
+        opening: {$ref: "#/components/schemas/Amounts"}
+        movements: {type: array, items: {$ref: "#/components/schemas/ReportMovement"}}
+        closing: {$ref: "#/components/schemas/Amounts"}
+    Holding:
+      type: object
+      description: accounts must be books plus unbooked.
+      required: [currency, accounts, books, unbooked, debts]
+      properties:
+        currency: {$ref: "#/components/schemas/Currency"}
+        accounts: {$ref: "#/components/schemas/Amount"}
+        books: {$ref: "#/components/schemas/Amount"}
+        unbooked: {$ref: "#/components/schemas/Amount"}
+        debts: {$ref: "#/components/schemas/Amount"}
+    Report:
+      type: object
+      required: [day, zone, currencies, balanced, faults, notes, buyers_now, actions]
+      properties:
+        day: {$ref: "#/components/schemas/Day"}
+        zone: {type: string}
+        currencies: {type: array, items: {$ref: "#/components/schemas/Sheet"}}
+        balanced: {type: boolean}
+        faults: {type: array, items: {type: string}}
+        notes: {type: array, items: {type: string}}
+        buyers_now: {type: array, items: {$ref: "#/components/schemas/Holding"}}
+        actions: {type: array, items: {$ref: "#/components/schemas/AuditAction"}}
+    ReportEntry:
+      type: object
+      required: [id, type, at, currency, channels, bank, payouts, exchange, brought_forward, money, buyers, merchants, fees, adjustments, difference]
+      properties:
+        <<: *amounts
+        at: {$ref: "#/components/schemas/Time"}
+        currency: {$ref: "#/components/schemas/Currency"}
+        fee_version: {type: integer, format: int64}
+        id: {type: string}
+        type: {type: string}
+        channel: {type: string}
+        merchant: {type: string}
+        buyer: {type: string}
+        payment: {type: string}
+        order_no: {type: string}
+        number: {type: string}
+        channel_no: {type: string}
+        rate: {type: string}
+        by: {type: string}
+        reason: {type: string}
+    ReportEntries:
+      type: object
+      required: [entries]
+      properties:
+        entries: {type: array, items: {$ref: "#/components/schemas/ReportEntry"}}

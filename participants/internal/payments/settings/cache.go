@@ -9,7 +9,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/lockstep-tx/lockstep/participants/internal/payments/problem"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/store"
 )
 
@@ -27,6 +26,7 @@ const inUseFor = 10 * time.Second
 type editable interface {
 	comparable
 	version() *int64
+	reason() *string
 }
 
 // cache holds parsed documents. It reads the local replica, so payments do not depend on the settings' home region.
@@ -131,43 +131,4 @@ func (c *cache[T]) keep(id string, value T, now time.Time) T {
 	}
 	c.entries[id] = cached[T]{value, now}
 	return value
-}
-
-// put stores a validated document as the next version.
-func (c *cache[T]) put(ctx context.Context, s *store.Store, id string, value T) (T, error) {
-	expected := *value.version()
-	return c.replace(ctx, s, id, func(context.Context, store.Account) (T, error) {
-		*value.version() = expected
-		return value, nil
-	})
-}
-
-// replace stores what next makes of the stored document. It starts over if another request commits first, so no update is lost.
-// A result with a version replaces only that version.
-func (c *cache[T]) replace(ctx context.Context, s *store.Store, id string, next func(context.Context, store.Account) (T, error)) (value T, _ error) {
-	ctx, cancel := context.WithTimeout(ctx, store.RequestTimeout)
-	defer cancel()
-	err := store.Retry(ctx, func() error {
-		accounts, err := s.Read(ctx, id)
-		if err != nil {
-			return err
-		}
-		current := accounts[0]
-		if value, err = next(ctx, current); err != nil {
-			return err
-		}
-		if expected := *value.version(); expected != 0 && expected != current.Version {
-			return problem.Conflict("version_changed", "version", "the current version is %d, not %d; read it again, or omit version to replace it", current.Version, expected)
-		}
-		*value.version() = current.Version + 1
-		change := s.Write(id, current, value)
-		if n := s.Size(change); n > store.MaxBytes {
-			return problem.Invalid("", "the document takes %d bytes when it is stored; the limit is %d", n, store.MaxBytes)
-		}
-		return s.Commit(ctx, change)
-	})
-	if err == nil {
-		c.keep(id, value, s.Now())
-	}
-	return value, err
 }

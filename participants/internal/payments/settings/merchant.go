@@ -12,6 +12,7 @@ import (
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/problem"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/signing"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/store"
+	"github.com/lockstep-tx/lockstep/participants/money"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
@@ -112,6 +113,9 @@ func MerchantID(name string) string {
 	if MerchantPattern.MatchString(name) {
 		return name
 	}
+	if name == accounting.PlatformName {
+		return accounting.PlatformID
+	}
 	prefix, want := "m-"+store.Hash("merchant", name)+"-", slot.Of(name)
 	for n := 0; ; n++ {
 		if id := prefix + strconv.Itoa(n); slot.Of(id) == want {
@@ -119,6 +123,11 @@ func MerchantID(name string) string {
 		}
 	}
 }
+
+var aliasPattern = regexp.MustCompile(`^m-[0-9a-f]{25}-[0-9]+$`)
+
+// IsAlias reports whether a name has the form of such a substitute. No merchant may take it as its own.
+func IsAlias(name string) bool { return aliasPattern.MatchString(name) }
 
 // MerchantPattern matches a merchant's id in signed requests.
 var MerchantPattern = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9_-]{0,47}$`)
@@ -128,5 +137,8 @@ func (m *Merchant) Keys() []ed25519.PublicKey { return m.keys }
 
 // DefaultMerchant returns the first version of a merchant without fees or keys. name is its id in the balance API.
 func DefaultMerchant(name, currency string) *Merchant {
-	return &Merchant{versioned: versioned{1}, PublicKeys: []string{}, Currency: currency, Alias: AliasOf(name)}
+	if accounting.CheckCurrency(currency) != nil { // Balance payments are settled in their own currency anyway.
+		currency = money.DefaultCurrency
+	}
+	return &Merchant{versioned: versioned{Version: 1}, PublicKeys: []string{}, Currency: currency, Alias: AliasOf(name)}
 }

@@ -4,6 +4,9 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"maps"
+	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/lockstep-tx/lockstep/participants/internal/jsonapi"
@@ -53,8 +56,8 @@ func merge(target, patch map[string]any) map[string]any {
 }
 
 // patch returns missing if the document does not exist.
-func (c *cache[T]) patch(ctx context.Context, s *store.Store, id string, p Patch, admit func(context.Context, T) error, missing error) (T, error) {
-	return c.replace(ctx, s, id, func(ctx context.Context, current store.Account) (none T, _ error) {
+func (c *cache[T]) patch(ctx context.Context, s *store.Store, id string, p Patch, edit Edit[T], missing error) (T, error) {
+	return c.replace(ctx, s, id, edit, func(current store.Account) (none T, _ error) {
 		if current.Version == 0 {
 			return none, missing
 		}
@@ -63,23 +66,33 @@ func (c *cache[T]) patch(ctx context.Context, s *store.Store, id string, p Patch
 			return none, fmt.Errorf("decode version %d of %s: %w", current.Version, id, err)
 		}
 		delete(stored, "version")
-		value, err := c.parse(string(store.Encode(merge(stored, p))))
-		if err != nil {
-			return none, err
-		}
-		return value, admit(ctx, value)
+		return c.parse(string(store.Encode(merge(stored, p))))
 	})
 }
 
-// Patch changes the stored settings. admit checks the result before it is stored, and can run several times.
-func (s *Source) Patch(ctx context.Context, p Patch, admit func(context.Context, *Settings) error) (*Settings, error) {
+// Patch changes the stored settings.
+func (s *Source) Patch(ctx context.Context, p Patch, edit Edit[*Settings]) (*Settings, error) {
 	if err := s.prepare(ctx); err != nil {
 		return nil, err
 	}
-	return s.settings.patch(ctx, s.store, store.SettingsAccount, p, admit, problem.NotFound("document", "settings"))
+	return s.settings.patch(ctx, s.store, store.SettingsAccount, p, edit, problem.NotFound("document", "settings"))
 }
 
 // PatchMerchant is Patch for a merchant.
-func (s *Source) PatchMerchant(ctx context.Context, id string, p Patch, admit func(context.Context, *Merchant) error) (*Merchant, error) {
-	return s.merchants.patch(ctx, s.store, store.MerchantAccount(id), p, admit, problem.NotFound("merchant", id))
+func (s *Source) PatchMerchant(ctx context.Context, id string, p Patch, edit Edit[*Merchant]) (*Merchant, error) {
+	return s.merchants.patch(ctx, s.store, store.MerchantAccount(id), p, edit, problem.NotFound("merchant", id))
+}
+
+// pricePath matches the parts of a fee or cost whose null would read as zero.
+var pricePath = regexp.MustCompile(`(?i)^(fee|method_fees\.\w+)$|^(fee|method_fees\.\w+|channels\..+\.cost)\.(basis_points|fixed\.\w+)$`)
+
+// RefuseNullPrices checks a whole document. In a patch, null removes a field.
+func RefuseNullPrices(text string) error {
+	values, err := flatten(text)
+	for _, path := range slices.Sorted(maps.Keys(values)) {
+		if values[path] == nil && pricePath.MatchString(path) {
+			return problem.Invalid(path, "it must not be null; for no fee, write 0 or omit it")
+		}
+	}
+	return err
 }

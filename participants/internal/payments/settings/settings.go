@@ -19,9 +19,13 @@ import (
 // versioned is the version field of a document that operators edit. A request that names a version replaces only that one.
 type versioned struct {
 	Version int64 `json:"version,omitempty"`
+	// Reason is part of a request only. It goes into the audit trail.
+	Reason string `json:"reason,omitempty"`
 }
 
 func (v *versioned) version() *int64 { return &v.Version }
+
+func (v *versioned) reason() *string { return &v.Reason }
 
 // Settings apply to all merchants.
 type Settings struct {
@@ -35,8 +39,10 @@ type Settings struct {
 	NotifySeconds    []int64 `json:"notify_retry_seconds"`
 
 	Subscribers map[string]Subscriber `json:"subscribers,omitempty"`
-	// ManualDayEnd leaves reconciliation and settlement to an operator's requests.
+	// ManualDayEnd leaves settlement to an operator's requests. Statements are still compared daily.
 	ManualDayEnd bool `json:"manual_day_end,omitempty"`
+	// RequireReconciliation refuses to pay out uncompared payments without a waiver.
+	RequireReconciliation bool `json:"require_reconciliation,omitempty"`
 
 	zone  *time.Location
 	rules *risk.Set

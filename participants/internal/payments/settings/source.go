@@ -43,8 +43,11 @@ func (s *Source) Fetch(ctx context.Context) (*Settings, error) {
 }
 
 // Put stores validated settings, and sets their version. The previous ones stay in force if it fails.
-func (s *Source) Put(ctx context.Context, c *Settings) (*Settings, error) {
-	return s.settings.put(ctx, s.store, store.SettingsAccount, c)
+func (s *Source) Put(ctx context.Context, c *Settings, edit Edit[*Settings]) (*Settings, error) {
+	if err := s.prepare(ctx); err != nil {
+		return nil, err
+	}
+	return s.settings.put(ctx, s.store, store.SettingsAccount, c, edit)
 }
 
 // Merchant returns a merchant's cached settings, or nil.
@@ -64,6 +67,25 @@ func (s *Source) FetchMerchant(ctx context.Context, id string) (m *Merchant, err
 }
 
 // PutMerchant is Put for a merchant.
-func (s *Source) PutMerchant(ctx context.Context, id string, m *Merchant) (*Merchant, error) {
-	return s.merchants.put(ctx, s.store, store.MerchantAccount(id), m)
+func (s *Source) PutMerchant(ctx context.Context, id string, m *Merchant, edit Edit[*Merchant]) (*Merchant, error) {
+	return s.merchants.put(ctx, s.store, store.MerchantAccount(id), m, edit)
+}
+
+// AddDefaultMerchant gives a merchant that has only a balance account its first version. It leaves an existing one.
+func (s *Source) AddDefaultMerchant(ctx context.Context, name, currency string) error {
+	_, err := store.Update(ctx, s.store, store.MerchantAccount(MerchantID(name)), func(m *Merchant) error {
+		if m.Version == 0 {
+			*m = *DefaultMerchant(name, currency)
+		}
+		return nil
+	})
+	return err
+}
+
+// MerchantIn returns the merchant in an account that the caller has read, or a newer version.
+func (s *Source) MerchantIn(id string, a store.Account) (*Merchant, error) {
+	if m, _ := s.merchants.lookUp(store.MerchantAccount(id), s.store.Now()); m != nil && m.Version >= a.Version {
+		return m, nil
+	}
+	return s.merchants.adopt(s.store, store.MerchantAccount(id), a)
 }

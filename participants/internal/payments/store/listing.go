@@ -10,11 +10,11 @@ import (
 	"github.com/lockstep-tx/lockstep/participants/replicated"
 )
 
-// OpenListing makes the store keep the items of payments in Listing. Call it before serving.
+// OpenListing makes the store keep the items of payments and of the audit trail in Listing. Call it before serving.
 func (s *Store) OpenListing(ctx context.Context, itemsOf func(account string, a Account) ([]listing.Item, error), log *slog.Logger) (err error) {
 	s.itemsOf = itemsOf
 	s.Listing, err = listing.Open(ctx, s.db, s.dialect, "gateway_listing", listing.Source{
-		Table: s.rows, Listed: isPayment, PostedTo: s.accounts.PostedTo,
+		Table: s.rows, Listed: isListed, PostedTo: s.accounts.PostedTo,
 		Derive: func(account string, state []byte) ([]listing.Item, error) {
 			var a Account
 			if err := json.Unmarshal(state, &a); err != nil {
@@ -26,9 +26,9 @@ func (s *Store) OpenListing(ctx context.Context, itemsOf func(account string, a 
 	return err
 }
 
-func isPayment(account string) bool {
+func isListed(account string) bool {
 	kind, _, _ := Split(account)
-	return kind == KindPayment
+	return kind == KindPayment || kind == KindAudit || kind == KindAdjustment
 }
 
 // writeListing skips an account with an open try, whose end writes it again, and a damaged document, which drift reports.
@@ -38,7 +38,7 @@ func (s *Store) writeListing(ctx context.Context, tx *sql.Tx, accounts []replica
 	}
 	var items []listing.Item
 	for _, a := range accounts {
-		if !isPayment(a.ID) || a.State.Pending > 0 {
+		if !isListed(a.ID) || a.State.Pending > 0 {
 			continue
 		}
 		if own, damage := s.itemsOf(a.ID, a.State); damage == nil {

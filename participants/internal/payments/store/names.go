@@ -27,6 +27,11 @@ const (
 
 	// KindCause has the causes of another document's abandoned notices. Older releases ignore it.
 	KindCause = "cause"
+	// KindAudit is a record of the audit trail, and KindPast a replaced version of settings. Older releases ignore both.
+	KindAudit = "audit"
+	KindPast  = "past"
+	// KindAdjustment exists from the balances' data format 6 on.
+	KindAdjustment = "adjustment"
 )
 
 // SettingsAccount has the settings of the whole deployment.

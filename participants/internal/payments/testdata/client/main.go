@@ -65,6 +65,7 @@ func main() {
 	pay(merchantAPI, operatorAPI)
 	settle(merchantAPI, operatorAPI)
 	endDay(operatorAPI)
+	account(operatorAPI)
 	adoption := must(operatorAPI.BookEarlierIncomeWithResponse(ctx, id, operator.AdoptionRequest{Reason: "checked"})).JSON202
 	want("earlier income", adoption.Merchant, id)
 }
@@ -152,4 +153,15 @@ func endDay(operatorAPI *operator.ClientWithResponses) {
 	first := must(operatorAPI.ListCasesWithResponse(ctx, &operator.ListCasesParams{Channel: new("cheap")})).JSON200.Cases[0].Id
 	want("open case", must(operatorAPI.GetCaseWithResponse(ctx, first)).JSON200.Status, "open")
 	want("closed case", *must(operatorAPI.DecideCaseWithResponse(ctx, first, operator.CaseDecision{Action: "close", Reason: "checked"})).JSON200.Outcome, "closed: checked")
+}
+
+func account(operatorAPI *operator.ClientWithResponses) {
+	want("first settings", must(operatorAPI.GetSettingsVersionWithResponse(ctx, 1)).JSON200.Zone, "UTC")
+	want("first fee", *must(operatorAPI.GetMerchantVersionWithResponse(ctx, id, 1)).JSON200.Fee.BasisPoints, 0)
+	want("held", must(operatorAPI.HoldPayoutsWithResponse(ctx, id, operator.HoldRequest{Held: true, Reason: "checked"})).JSON200.Held, true)
+	made := must(operatorAPI.AdjustWithResponse(ctx, operator.AdjustmentRequest{AdjustmentNo: "a", Buyer: new("ann"), Amount: new(int64(5)), Reason: "goodwill"})).JSON200
+	want("adjustment", must(operatorAPI.GetAdjustmentWithResponse(ctx, "a")).JSON200.Id, made.Id)
+	want("the buyer's actions", len(must(operatorAPI.ListActionsWithResponse(ctx, &operator.ListActionsParams{Buyer: new("ann")})).JSON200.Actions), 2)
+	want("report", must(operatorAPI.GetReportWithResponse(ctx, day, nil)).JSON200.Currencies[0].Closing.Adjustments, -5)
+	want("its entry", must(operatorAPI.GetReportEntriesWithResponse(ctx, day, &operator.GetReportEntriesParams{Type: &made.Type})).JSON200.Entries[0].Buyers, 5)
 }

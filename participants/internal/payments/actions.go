@@ -1,0 +1,61 @@
+package payments
+
+import (
+	"context"
+	"net/http"
+
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/accounting"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/adjust"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/gateway"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/listing"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/store"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/trail"
+)
+
+// This file serves the audit trail. It merges the indexes of this region's databases.
+
+// itemsOf returns what a document lists.
+func itemsOf(account string, a store.Account) ([]listing.Item, error) {
+	switch kind, _, _ := store.Split(account); kind {
+	case store.KindAudit:
+		return trail.Items(account, a)
+	case store.KindAdjustment:
+		return adjust.Items(account, a)
+	}
+	return gateway.Items(account, a)
+}
+
+type actionPage struct {
+	Actions []*accounting.Action `json:"actions"`
+	Next    string               `json:"next,omitempty"`
+}
+
+func actionsOf(items []listing.Item) []*accounting.Action {
+	actions := make([]*accounting.Action, len(items))
+	for i, item := range items {
+		actions[i] = item.Action
+	}
+	return actions
+}
+
+// getAudit serves GET /audit.
+func (s *Service) getAudit(r *http.Request) (any, error) {
+	limit, err := checkList(r, "merchant", "buyer", "from", "to")
+	if err != nil {
+		return nil, err
+	}
+	q := listing.Query{Classes: []listing.Class{listing.Audited}, Merchant: s.merchantID(r.URL.Query().Get("merchant")), Buyer: r.URL.Query().Get("buyer")}
+	items, next, err := s.page(r, q, q, limit)
+	return actionPage{actionsOf(items), next}, err
+}
+
+// actionsBetween is daily.Reporter.Actions.
+func (s *Service) actionsBetween(ctx context.Context, fromMS, beforeMS int64) (_ []*accounting.Action, more bool, _ error) {
+	q := listing.Query{Index: s.store.Listing, Classes: []listing.Class{listing.Audited}}
+	queries, err := s.Balances.Queries(q)
+	if err != nil {
+		return nil, false, err
+	}
+	items, more, err := listing.Page(ctx, append(queries, q), listing.Range{FromMS: fromMS, Below: listing.Position{AtMS: beforeMS}}, maxPage)
+	return actionsOf(items), more, err
+}

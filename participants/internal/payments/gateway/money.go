@@ -1,0 +1,95 @@
+package gateway
+
+import "time"
+
+// This file derives what has happened to a payment's money. A stored outcome never changes, so corrections and adjustments are
+// added to it here.
+
+// isCharged reports whether the order's own amount is posted.
+func (p *Payment) isCharged() bool {
+	for _, a := range p.Adjustments {
+		if orderIDPattern.MatchString(a.Number) {
+			return a.Action == ActionBook
+		}
+	}
+	return p.Outcome == Paid
+}
+
+// isCollected also covers an unpaid order of which an adjustment has found money at the channel.
+func (p *Payment) isCollected() bool { return p.isCharged() || p.adjustedTotal() > 0 }
+
+func (p *Payment) isCorrected() bool { return len(p.Adjustments)+len(p.Adjusted) > 0 }
+
+func (p *Payment) adjustedTotal() (total int64) {
+	for _, a := range p.Adjusted {
+		total += a.Amount
+	}
+	return total
+}
+
+// kept is the sum of the payment's postings at its channel. A chargeback after a refund can make it negative.
+func (p *Payment) kept() int64 {
+	total := p.corrected() + p.adjustedTotal() - p.RefundTotal(Refunded)
+	if p.Outcome == Paid {
+		total += p.Request.Amount
+	}
+	return total
+}
+
+// returned is the running total that conversions round, so that returning everything returns exactly the gross.
+func (p *Payment) returned() int64 { return p.Request.Amount - p.kept() }
+
+func (p *Payment) refundable() int64 { return max(0, p.kept()-p.RefundTotal(Processing)) }
+
+// collecting returns the attempt that has the money, or else the latest.
+func (p *Payment) collecting() *attempt {
+	if p.Outcome == Paid {
+		return p.last()
+	}
+	for _, a := range p.Attempts {
+		if p.adjustmentOf(a.OrderID) != nil || len(p.Adjusted) > 0 && p.Adjusted[0].Attempt == a.OrderID {
+			return a
+		}
+	}
+	return p.last()
+}
+
+// result returns the state and the reason that clients see.
+func (p *Payment) result() (State, string) {
+	switch {
+	case p.isCollected():
+		return Paid, ""
+	case p.Outcome == Paid:
+		return Failed, reasonReversed
+	}
+	return p.State(), p.Reason
+}
+
+// refundResult is result for a refund.
+func (p *Payment) refundResult(r *refund) (_ State, code string) {
+	switch a := p.adjustmentOf(r.ID); {
+	case a == nil:
+		return r.State, r.Code
+	case a.Action == ActionBook:
+		return Refunded, ""
+	}
+	return Failed, reasonReversed
+}
+
+// refunded sums the refunds that the payer has received.
+func (p *Payment) refunded() (total int64) {
+	for _, r := range p.Refunds {
+		if state, _ := p.refundResult(r); state == Refunded {
+			total += r.Amount
+		}
+	}
+	return total
+}
+
+// paidAt returns the statement's time for a booked payment.
+func (p *Payment) paidAt() time.Time {
+	if a := p.adjustmentOf(p.collecting().OrderID); a != nil {
+		return a.ListedAt
+	}
+	return p.PaidAt
+}
