@@ -111,7 +111,7 @@ func TestEachEntryIsInTheStatementThatPaidIt(t *testing.T) {
 	for cycle, entries := range want {
 		equal(t, cycle+" of an older release", f.entries(cycle), entries)
 	}
-	f.private("GET /merchants/shop/settlements/"+third+"/entries?format=csv", "", 200, ",carried_in,,,,,,,,,,,,-3.12,CNY\n")
+	f.private("GET /merchants/shop/settlements/"+third+"/entries?format=csv", "", 200, ",carried_in,,,,,,,,,,,,-3.12,CNY,,,,,,\n")
 }
 
 func TestABalancePaymentKeepsItsDayWhenTheZoneChanges(t *testing.T) {
@@ -241,7 +241,7 @@ func TestCellsStayTextInASpreadsheet(t *testing.T) {
 	f.settleToday("", 200, "")
 	file := f.private("GET /merchants/shop/settlements/2026-11-20/entries?format=csv", "", 200, "")
 	for _, cell := range cells {
-		equal(t, cell+" in "+file, strings.Contains(file, ","+cell+",,1.00,CNY,1.00,0.01,0.99,CNY\n"), true)
+		equal(t, cell+" in "+file, strings.Contains(file, ","+cell+",,1.00,CNY,1.00,0.01,0.99,CNY,1,"), true)
 	}
 	f.private("GET /merchants/shop/settlements/2026-11-20?format=html", "", 200, "订单&lt;b&gt;")
 	f.want("GET /v1/settlements/2026-11-20/entries?format=html", "", 400, `"field":"format"`)

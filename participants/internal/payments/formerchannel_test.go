@@ -13,7 +13,7 @@ func TestAChannelThatLeftTheSettingsIsReconciled(t *testing.T) {
 	f.private("PUT /settings", `{"zone":"Asia/Shanghai"}`, 200, "")
 	must(t, f.tick(15*time.Hour))
 	f.openCases("long 1")
-	f.private("GET /day-end/days/2026-11-20", "", 200, `"channels":{"cheap":{"matched":0,"resolved":0,"cases":1}}`)
+	f.private("GET /day-end/days/2026-11-20", "", 200, `"channels":{"cheap":{"at":"2026-11-20T17:00:00Z","matched":0,"resolved":0,"cases":1}}`)
 }
 
 func TestAChannelThatLeftTheChannelsFileHoldsUpOnlyItsOwnDays(t *testing.T) {

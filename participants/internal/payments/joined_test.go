@@ -26,6 +26,7 @@ func TestAllMethodsShareOneBookAndOneStatement(t *testing.T) {
 	f, notified := newJoined(t), newInbox(t)
 	points := f.subscribe("")
 	f.addMerchant("shop", fmt.Sprintf(`,"method_fees":{"balance":{"basis_points":200}},"notify_url":%q`, notified.url))
+	f.momentMS.Store(f.clockMS.Load())
 	f.private(pay, fromBalance("1", 1000, ""), 200, "paid")
 	f.private(pay, fromBalance("2", 99999, ""), 422, "insufficient_funds")
 	f.want(pay, card("3", 500, ""), 200, "paid")

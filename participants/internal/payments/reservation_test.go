@@ -58,7 +58,8 @@ func TestAReservationOutlivesItsTimeWhileAChannelPaymentIsOpen(t *testing.T) {
 	f.private("POST /v1/orders/"+paying+"/cancel", "", 409, "order_taken")
 	f.want(pay, card("2", 500, fmt.Sprintf(`,"order":%q`, expired)), 422, "order_gone")
 	f.want(pay, card("3", 500, fmt.Sprintf(`,"order":%q`, api.OrderID("shop", "3"))), 422, "order_gone")
-	f.want(pay, card("3", 500, fmt.Sprintf(`,"order":%q`, paying)), 400, api.OrderID("shop", "3"))
+	f.want(pay, card("3", 500, fmt.Sprintf(`,"order":%q`, paying)), 409, "duplicate_order")
+	f.want(pay, card("3", 500, fmt.Sprintf(`,"order":%q`, api.OrderID("other", "1"))), 400, api.OrderID("shop", "3"))
 
 	f.want(on("1", "close"), "", 200, "closed")
 	f.after(2 * time.Second)

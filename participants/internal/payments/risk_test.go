@@ -97,7 +97,7 @@ func TestInvalidSettingsLeaveThePreviousOnes(t *testing.T) {
 	f.operator("PUT /settings", `{"version":1,`+baseSettings+"}", 409, "version_changed")
 	f.after(time.Minute)
 	f.want(pay, card("1", 100, `,"payer":"mallory"`), 422, `"rule":"blocked","settings_version":2`)
-	f.operator("PUT /settings", f.operator("GET /settings", "", 200, ""), 200, `"version":3`)
+	f.operator("PUT /settings", f.operator("GET /settings", "", 200, ""), 200, `"version":2`)
 }
 
 func TestAnotherProcessSeesChangedSettings(t *testing.T) {

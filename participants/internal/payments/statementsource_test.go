@@ -29,8 +29,8 @@ func TestAChannelWithoutDownloadsIsReadFromItsMappingsSource(t *testing.T) {
 	must(t, os.WriteFile(filepath.Join(f.Mappings["cheap"].Source.URL, statement.Name), statement.Data, 0o600))
 	must(t, f.tick(0))
 	f.openCases("long unlisted")
-	const idle = `{"matched":0,"resolved":0,"cases":0}`
-	f.private("GET /day-end/days/2026-11-20", "", 200, fmt.Sprintf(`{"matched":1,"resolved":0,"cases":1},"dear":%s,"wechat":%[1]s},"settled":true`, idle))
+	const idle = `{"at":"2026-11-20T17:00:00Z","matched":0,"resolved":0,"cases":0}`
+	f.private("GET /day-end/days/2026-11-20", "", 200, fmt.Sprintf(`{"at":"2026-11-20T17:00:00Z","matched":1,"resolved":0,"cases":1},"dear":%s,"wechat":%[1]s},"settled":true`, idle))
 
 	f.want(pay, wallet("2"), 202, "")
 	f.private("POST /day-end", `{"day":"2026-11-21","early":true}`, 503, "no source")

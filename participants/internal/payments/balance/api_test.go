@@ -86,8 +86,11 @@ func TestRefundsAndReversals(t *testing.T) {
 
 	f.want(pay, order("2", "ann", 50), 200, "")
 	f.want(refunds("2"), refundBody("v", 10), 200, "")
-	f.want(reverse, reversal("2", "v"), 422, "40 minor units of CNY are not returned")
+	f.want(reverse, reversal("2", "v"), 409, `"field":"reversal_no"`)
 	f.counted(350, 310, 8)
+	f.want(reverse, reversal("2", "w"), 200, `"amount":40`)
+	f.twice(pay, order("2", "ann", 50), 409, "/problems/reversed")
+	f.counted(350, 350, 8)
 }
 
 func TestReservations(t *testing.T) {

@@ -82,7 +82,7 @@ func TestAPaymentWhoseReversalSurvivedItCanBeRepeated(t *testing.T) {
 		must(t, f.call(tx, branch.OpApply))
 	}
 	f.want("GET /state", "", 200, "buyers received 300")
-	f.twice(pay, order("1", "ann", 300), 200, `"state":"paid"`)
+	f.twice(pay, order("1", "ann", 300), 409, "/problems/reversed")
 	f.counted(300, 300, 9)
 }
 
