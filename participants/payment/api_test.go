@@ -56,6 +56,8 @@ func TestWhatIsSpokenIsWhatTheDocumentSays(t *testing.T) {
 	walkOrders(b, call)
 	h = NewHandler(unavailable{}, slog.Default())
 	walkUnavailable(call)
+	h = NewHandler(rateLimited{}, slog.Default())
+	call("POST", "/v1/payments", body1, http.StatusTooManyRequests)
 	for path, ops := range doc.Paths {
 		for method, op := range ops {
 			for _, status := range slices.Sorted(maps.Keys(op.Responses)) {

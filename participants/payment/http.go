@@ -87,7 +87,7 @@ func (s *server) refuse(w http.ResponseWriter, r *http.Request, err error) {
 		branch.ReportWaiting(r.Context())
 	}
 	w.Header().Set("Content-Type", "application/problem+json")
-	if p.Status == http.StatusServiceUnavailable {
+	if p.Status == http.StatusServiceUnavailable || p.Status == http.StatusTooManyRequests {
 		w.Header().Set("Retry-After", "1")
 	}
 	w.WriteHeader(p.Status)
@@ -198,7 +198,11 @@ func (s *server) serveList(w http.ResponseWriter, r *http.Request) error {
 		return invalid(parameter, err.Error())
 	}
 	q := r.URL.Query()
-	f := Filter{Merchant: q.Get("merchant"), State: State(q.Get("state")), After: q.Get("after"), Limit: pageDefault, OrderNo: q.Get("order_no")}
+	after, err := filters.Unbind(q)
+	if err != nil {
+		return invalid("after", err.Error())
+	}
+	f := Filter{Merchant: q.Get("merchant"), State: State(q.Get("state")), After: after, Limit: pageDefault, OrderNo: q.Get("order_no")}
 	if q.Has("order_no") {
 		if err := checkID("order_no", f.OrderNo, textMax); err != nil {
 			return err
@@ -225,7 +229,7 @@ func (s *server) serveList(w http.ResponseWriter, r *http.Request) error {
 		page.Payments = []*Payment{}
 	}
 	if len(list) == f.Limit {
-		page.Next = list[len(list)-1].ID
+		page.Next = filters.Bind(list[len(list)-1].ID, q) // It sorts just after the id, so an older release continues at the same place.
 	}
 	return write(w, http.StatusOK, page)
 }

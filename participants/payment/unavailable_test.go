@@ -37,3 +37,10 @@ func walkUnavailable(call caller) {
 		call("POST", path, body, http.StatusServiceUnavailable)
 	}
 }
+
+// rateLimited is a backend whose merchant has used up its rate limit.
+type rateLimited struct{ Backend }
+
+func (rateLimited) Pay(context.Context, Request, string) (*Payment, error) {
+	return nil, &Problem{Type: "/problems/rate_limited", Title: "Too many requests", Status: http.StatusTooManyRequests}
+}

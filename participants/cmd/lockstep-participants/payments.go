@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/internal/encryption"
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/branch"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments"
@@ -28,6 +29,7 @@ type paymentsCmd struct {
 	Channels      string   `help:"File with the channel accounts and their keys." placeholder:"FILE"`
 	Mappings      string   `help:"Directory with each channel's statement mapping, recon-NAME.yaml. Defaults to the directory of --channels." placeholder:"DIR"`
 	SigningKey    string   `help:"Ed25519 private key in PEM that signs messages and notifications. Use the same key in every region." placeholder:"FILE"`
+	Keyset        string   `help:"Keyset that encrypts card tokens; see lockstep keyset create. Use the same one in every region." placeholder:"FILE"`
 	RegionsFile   string   `help:"The regions file. Messages to subscribers' topics go to the Kafka that it lists for --region." placeholder:"FILE"`
 	CreateTopics  bool     `help:"Create a subscriber's missing topic with the brokers' defaults. Without it, only the embedded broker gets one, with one partition."`
 	Region        string   `help:"This region's name. With the embedded coordinator, it defaults to east." placeholder:"NAME"`
@@ -161,6 +163,11 @@ func (c *paymentsCmd) readFiles(set *assembly) (payments.Config, error) {
 	config, err := set.gatewayConfig(c.GatewayParticipant, c.Channels, c.SigningKey)
 	if err != nil {
 		return config, err
+	}
+	if c.Keyset != "" {
+		if config.Keyset, err = encryption.Open(c.Keyset, false, set.log); err != nil {
+			return config, fmt.Errorf("--keyset: %w", err)
+		}
 	}
 	config.Mappings = map[string]*channelfile.Mapping{}
 	for _, name := range slices.Sorted(maps.Keys(config.Channels)) {

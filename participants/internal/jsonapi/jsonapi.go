@@ -69,6 +69,9 @@ func Route(log *slog.Logger, maxBodyBytes int64, f func(*http.Request) (any, err
 			} else if !ok {
 				problem = &payment.Problem{Type: "about:blank", Title: "The request failed", Status: http.StatusInternalServerError, Detail: err.Error()}
 			}
+			if problem.Status == http.StatusTooManyRequests {
+				w.Header().Set("Retry-After", "1")
+			}
 			if problem.AwaitsRecovery {
 				branch.ReportWaiting(r.Context())
 			}

@@ -67,8 +67,8 @@ func (s *Service) admitSettings(ctx context.Context, c *settings.Settings) error
 			return err
 		}
 	}
-	if err := c.CheckNew(); err != nil {
-		return problem.Invalid("", "%v", err)
+	if err := s.admitRules(ctx, c); err != nil {
+		return err
 	}
 	return s.canServe(c)
 }
@@ -135,6 +135,11 @@ func (s *Service) merchantEdit(r *http.Request, name string) settings.Edit[*sett
 
 // admitMerchant also opens the merchant's balance account.
 func (s *Service) admitMerchant(ctx context.Context, name string, m *settings.Merchant) error {
+	if m.RateLimit != nil || m.HasRSAKey() {
+		if err := s.requireAudited(ctx, "an RSA key or a rate limit"); err != nil {
+			return err
+		}
+	}
 	_, balanceFee := m.MethodFees[accounting.Balance]
 	switch joined, err := s.joined(ctx); {
 	case err != nil:

@@ -97,6 +97,7 @@ type world struct {
 	orders  map[string]*fakeOrder
 	refunds map[string]int64
 	calls   []string // "channel method"
+	cards   []string // the token in each call
 	// lose runs before each call, without the lock.
 	lose func(name, method string) loss
 	// twoOpen lists the orders that were started while an earlier attempt could still be collected.
@@ -154,6 +155,9 @@ func (c fakeChannel) do(method string, o channel.Order, f func(*fakeOrder)) (cha
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.calls = append(c.calls, c.name+" "+method)
+	if c.kind == channel.Card {
+		c.cards = append(c.cards, o.CardToken)
+	}
 	switch fate {
 	case notSent:
 		return channel.Result{}, channel.ErrNotSent
@@ -166,6 +170,9 @@ func (c fakeChannel) do(method string, o channel.Order, f func(*fakeOrder)) (cha
 	stored := c.orders[o.ID]
 	if f(stored); fate == responseLost {
 		return channel.Result{}, context.DeadlineExceeded
+	}
+	if o.OpenID != "" && method == "start" {
+		return channel.Result{State: stored.state, PayParams: channel.PayParams{Package: "prepay_id=" + o.ID}}, nil
 	}
 	return channel.Result{State: stored.state, Reference: "ref", PayURL: o.ID, Amount: stored.Amount, Currency: stored.Currency}, nil
 }

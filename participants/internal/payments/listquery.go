@@ -2,12 +2,14 @@ package payments
 
 import (
 	"cmp"
+	"context"
 	"net/http"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/participants/internal/filters"
 	"github.com/lockstep-tx/lockstep/participants/internal/jsonapi"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/listing"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/problem"
@@ -18,12 +20,12 @@ import (
 const defaultPage, maxPage = 100, 1000
 
 // checkList refuses a parameter other than the filters and those of paging. It also refuses an empty filter, which would match everything.
-func checkList(r *http.Request, filters ...string) (limit int, err error) {
-	if err := jsonapi.CheckQuery(r, append(slices.Clip(filters), "limit", "after")...); err != nil {
+func checkList(r *http.Request, names ...string) (limit int, err error) {
+	if err := jsonapi.CheckQuery(r, append(slices.Clip(names), "limit", "after")...); err != nil {
 		return 0, err
 	}
 	query := r.URL.Query()
-	for _, name := range filters {
+	for _, name := range names {
 		if err := problem.CheckText(name, query.Get(name), 1, 128); err != nil && query.Has(name) {
 			return 0, err
 		}
@@ -47,7 +49,11 @@ func checkOneOf(r *http.Request, name string, allowed []string) error {
 
 // rangeOf reads from, to and after. A day in to is included, and a time is not.
 func (s *Service) rangeOf(r *http.Request) (in listing.Range, err error) {
-	if in.Below, err = listing.ParseCursor(r.URL.Query().Get("after")); err != nil {
+	after, err := filters.Unbind(r.URL.Query())
+	if err == nil {
+		in.Below, err = listing.ParseCursor(after)
+	}
+	if err != nil {
 		return in, problem.Invalid("after", "%v", err)
 	}
 	from, fromErr := s.timeOf(r, "from", 0)
@@ -66,6 +72,22 @@ func (s *Service) rangeOf(r *http.Request) (in listing.Range, err error) {
 		in.Below = listing.Position{AtMS: roundedUp(to)}
 	}
 	return in, nil
+}
+
+// cursorAfter returns the cursor that continues the request's list after an item. Older releases refuse a cursor that is bound
+// to its filters, so it stays plain while one of them may get the next request.
+func (s *Service) cursorAfter(r *http.Request, last listing.Item) string {
+	plain := last.Position().Cursor()
+	ctx, cancel := context.WithTimeout(r.Context(), time.Second)
+	defer cancel()
+	upgraded, err := s.isAudited(ctx)
+	if err != nil { // A list must work with only this region's database.
+		s.Log.Warn("a cursor is not bound to its filters, because the data format is unknown", "err", err)
+	}
+	if !upgraded {
+		return plain
+	}
+	return filters.Bind(plain, r.URL.Query())
 }
 
 // timeOf returns nil for a missing parameter. For a business day, it returns the midnight that is days after its start.

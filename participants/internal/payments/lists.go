@@ -113,7 +113,7 @@ func (s *Service) page(r *http.Request, balances, channels listing.Query, limit 
 	channels.Index = s.store.Listing
 	items, more, err := listing.Page(r.Context(), append(queries, channels), in, limit)
 	if more {
-		next = items[len(items)-1].Position().Cursor()
+		next = s.cursorAfter(r, items[len(items)-1])
 	}
 	return items, next, err
 }
@@ -146,7 +146,7 @@ func (s *Service) getHistory(r *http.Request) (any, error) {
 	switch {
 	case next != "", opening.Balance == 0, r.URL.Query().Has("from"):
 	case len(items) == limit:
-		page.Next = items[limit-1].Position().Cursor()
+		page.Next = s.cursorAfter(r, items[limit-1])
 	default:
 		page.Entries = append(page.Entries, &listing.Movement{ID: "opening", Type: "opening", Amount: opening.Balance, Currency: opening.Currency})
 	}

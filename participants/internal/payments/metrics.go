@@ -29,11 +29,12 @@ const (
 )
 
 type metrics struct {
-	registry   *prometheus.Registry
-	requests   *prometheus.CounterVec
-	latency    *prometheus.HistogramVec
-	booked     *prometheus.CounterVec
-	jobFailing *prometheus.GaugeVec
+	registry     *prometheus.Registry
+	requests     *prometheus.CounterVec
+	latency      *prometheus.HistogramVec
+	booked       *prometheus.CounterVec
+	jobFailing   *prometheus.GaugeVec
+	failingRules prometheus.Gauge
 }
 
 func newMetrics(s *Service) *metrics {
@@ -50,8 +51,9 @@ func newMetrics(s *Service) *metrics {
 			[]string{"type", "method"}),
 		jobFailing: with.NewGaugeVec(prometheus.GaugeOpts{Name: "lockstep_payment_job_failing", Help: "1 if the last round of a background job has failed."},
 			[]string{"task"}),
+		failingRules: with.NewGauge(prometheus.GaugeOpts{Name: "lockstep_payment_failing_rules", Help: "Risk rules and routes that have failed lately, and are not corrected."}),
 	}
-	for _, outcome := range []string{"succeeded", "pending", "refused", "invalid", "unavailable"} { // A rate needs a series before its first increase.
+	for _, outcome := range []string{"succeeded", "pending", "refused", "limited", "invalid", "unavailable"} { // A rate needs a series before its first increase.
 		m.requests.WithLabelValues(operationPayment, accounting.Balance, outcome)
 	}
 	return m
@@ -67,6 +69,8 @@ func outcomeOf(status int) string {
 		return "pending"
 	case status == http.StatusConflict, status == http.StatusUnprocessableEntity:
 		return "refused"
+	case status == http.StatusTooManyRequests:
+		return "limited"
 	case status >= http.StatusInternalServerError:
 		return "unavailable"
 	case status >= http.StatusBadRequest:

@@ -22,6 +22,7 @@ import (
 	"log/slog"
 	"sync/atomic"
 
+	"github.com/lockstep-tx/lockstep/internal/encryption"
 	"github.com/lockstep-tx/lockstep/participants/branch"
 	"github.com/lockstep-tx/lockstep/participants/internal/channel"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/adjust"
@@ -61,6 +62,8 @@ type Config struct {
 	Log     *slog.Logger
 	// CheckEveryPosting is replicated.Table.CheckEveryPosting, for the documents and the balances.
 	CheckEveryPosting bool
+	// Keyset encrypts card tokens. It may be nil.
+	Keyset *encryption.Keyring
 	// CopyMayCall lists what the service may call if its database is a restored copy: channel=NAME, topic=NAME, host=HOST, or *.
 	CopyMayCall []string
 }
@@ -85,6 +88,7 @@ type Service struct {
 	tasks       *tasks.Pool
 	metrics     *metrics
 	joining     atomic.Pointer[joining]
+	limits      rateLimits
 	joinTurn    chan struct{} // held while the joining is stored
 	pause       recheck.Pause // nil except in tests
 }
@@ -96,7 +100,7 @@ func Open(ctx context.Context, c Config, openBalances func(balance.Options) (*ba
 	var err error
 	options := balance.Options{
 		Format: format.AuditedShop, CheckEveryPosting: c.CheckEveryPosting, SenderOf: problem.OperatorOf,
-		Screen: s.screen, CheckClose: s.checkClose, CheckName: refuseAlias, CheckReserve: s.checkReserve,
+		Screen: s.screen, Limit: s.limitBalancePayment, CheckClose: s.checkClose, CheckName: refuseAlias, CheckReserve: s.checkReserve,
 	}
 	if s.Balances, err = openBalances(options); err != nil {
 		return nil, err
@@ -126,10 +130,11 @@ func (s *Service) wire(ctx context.Context, index store.Index) (err error) {
 	}
 	s.Settings = settings.NewSource(s.store, s.storeDefaults)
 	s.tasks = tasks.NewPool(messages.LaneOf, s.Log)
-	s.risk = risk.Checker{Client: signer, Log: s.Log}
+	s.risk = risk.Checker{Client: signer, Failures: new(risk.Failures), Log: s.Log}
 	s.messages = &messages.Sender{Store: s.store, Settings: s.Settings, Client: signer, Publish: s.Publish, Log: s.Log}
 	s.gateway = &gateway.Service{
 		Store: s.store, Settings: s.Settings, Channels: s.Channels, Balances: sharedOrders{s}, Risk: s.risk, Notifier: s.messages, Tasks: s.tasks, Log: s.Log,
+		Keyset: s.Keyset,
 	}
 	s.books = &books.Keeper{
 		Store: s.store, Settings: s.Settings, Balances: s.Balances, Outboxes: s.outboxesToBook, ChannelOutbox: s.store.Outbox, Movements: gateway.Movements,

@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"crypto/ed25519"
+	"crypto"
 	"errors"
 	"io"
 	"net/http"
@@ -77,6 +77,9 @@ func (s *Service) signed(f func(*http.Request, gateway.Caller) (any, error)) htt
 		defer cancel()
 		r = r.WithContext(ctx)
 		from, err := s.authenticate(r)
+		if err == nil { // Only the merchant itself can use up its allowance.
+			err = s.limits.take(allowance{from.ID, signedRequests}, from.Merchant, s.store.Now())
+		}
 		if err == nil {
 			result, err = f(r, from)
 		}
@@ -99,7 +102,7 @@ func (s *Service) authenticate(r *http.Request) (from gateway.Caller, err error)
 	if from.Merchant, err = s.Settings.Merchant(r.Context(), from.ID); err != nil {
 		return from, err
 	}
-	var keys []ed25519.PublicKey
+	var keys []crypto.PublicKey
 	if from.Merchant != nil {
 		keys = from.Keys()
 	}

@@ -31,6 +31,7 @@ func (s *Service) Run(ctx context.Context) {
 	var loops sync.WaitGroup
 	defer loops.Wait()
 	loops.Go(func() { s.repeat(ctx, "probing the channels", s.gateway.ProbeChannels) })
+	loops.Go(func() { s.repeat(ctx, "evaluating the rules", s.checkRules) })
 	if s.Balances != nil {
 		loops.Go(func() { s.repeat(ctx, "booking", s.books.BookOnce) })
 		loops.Go(func() { s.repeat(ctx, "checking the outboxes", s.books.RelistOnce) })
@@ -45,6 +46,7 @@ func (s *Service) Run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
+		s.Keyset.Refresh() // An idle process must log a new key too.
 		var err error
 		if waits, err = s.startDue(ctx, waits); err != nil && ctx.Err() == nil {
 			s.Log.Warn("could not list the open payments; retrying", "err", err)

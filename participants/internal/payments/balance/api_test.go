@@ -45,7 +45,7 @@ func TestRefusalsAreNamedAndRepeated(t *testing.T) {
 	f.want(refunds("stock_gone"), refundBody("r", 1), 409, "not_paid")
 	if page := f.want("GET /v1/payments?merchant=shop&state=refused&limit=3", "", 200, `"next"`); strings.Count(page, `"gid"`) != 3 {
 		t.Error(page)
-	} else if rest := f.want("GET /v1/payments?merchant=shop&after="+page[len(page)-35:len(page)-3], "", 200, ""); strings.Count(rest, `"gid"`) != 2 {
+	} else if rest := f.want("GET /v1/payments?merchant=shop&after="+page[strings.LastIndex(page, `:"`)+2:strings.LastIndex(page, ".")], "", 200, ""); strings.Count(rest, `"gid"`) != 2 {
 		t.Error(rest)
 	}
 	f.counted(0, 0, 10)

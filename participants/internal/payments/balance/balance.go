@@ -39,6 +39,8 @@ type Coordinator interface {
 type Options struct {
 	// Format is the newest data format that it can read and write.
 	Format format.Format
+	// Limit returns a problem if a merchant may get no further request to pay now. It may be nil.
+	Limit func(ctx context.Context, merchant string) error
 	// Screen returns the problem with which a new payment must be refused, or "". A repeat has the same id.
 	// It is called from data format 4 on.
 	Screen func(ctx context.Context, in payment.Request, id string, uses Uses) (refusal string, _ error)

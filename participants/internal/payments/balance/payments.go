@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/core"
 	"github.com/lockstep-tx/lockstep/participants/payment"
@@ -17,6 +18,13 @@ func (s *Service) Pay(ctx context.Context, in payment.Request, idempotencyKey st
 	}
 	if err := s.checkName(ctx, in.Merchant); err != nil {
 		return nil, err
+	}
+	if s.options.Limit != nil {
+		limited, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second) // The caller may wait for 0 seconds.
+		defer cancel()
+		if err := s.options.Limit(limited, in.Merchant); err != nil {
+			return nil, err
+		}
 	}
 	id := core.OrderID(in.Merchant, in.OrderNo)
 	p, err := serveOrder[*payment.Payment](ctx, s, id, id, core.Pay{Request: in, Key: idempotencyKey, Prefetch: s.usesToRead(in)})

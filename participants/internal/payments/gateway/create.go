@@ -23,7 +23,16 @@ func (s *Service) create(ctx context.Context, from Caller, in paymentRequest) (p
 		return nil, err
 	}
 	id := PaymentID(from.ID, in.OrderNo)
-	ids := []string{PaymentAccount(id), historyAccount(from.ID, "payer", in.Payer), historyAccount(from.ID, "card", in.CardToken), store.MerchantAccount(from.ID)}
+	if in.OpenID != "" {
+		if err := s.Balances.RequireAudited(ctx, "openid"); err != nil {
+			return nil, err
+		}
+	}
+	card, err := s.protectCard(ctx, from.ID, id, in.CardToken)
+	if err != nil {
+		return nil, err
+	}
+	ids := []string{PaymentAccount(id), historyAccount(from.ID, "payer", in.Payer), card.history, store.MerchantAccount(from.ID)}
 	var score *float64
 	err = store.Retry(ctx, func() error {
 		accounts, err := s.Store.Read(ctx, ids...)
@@ -32,10 +41,8 @@ func (s *Service) create(ctx context.Context, from Caller, in paymentRequest) (p
 		}
 		if p, err = store.Decode[*Payment](accounts[0]); err != nil {
 			return err
-		} else if p != nil && p.Request != in {
-			return problem.Conflict("duplicate_order", "order_no", "the order number belongs to payment %s, which was requested with another body", id)
 		} else if p != nil {
-			return nil
+			return s.checkRepeat(p, in)
 		}
 		c, err := s.Settings.Current(ctx)
 		if err != nil {
@@ -47,6 +54,7 @@ func (s *Service) create(ctx context.Context, from Caller, in paymentRequest) (p
 		if p, err = s.draft(c, from, id, in); err != nil {
 			return err
 		}
+		card.storeIn(p)
 		if err := s.checkStake(ctx, from, p); err != nil {
 			return err
 		}
@@ -55,11 +63,11 @@ func (s *Service) create(ctx context.Context, from Caller, in paymentRequest) (p
 				return err
 			}
 		}
-		changes, histories, err := s.addToHistories(ctx, c, p, ids[1:], accounts[1:])
+		changes, histories, err := s.addToHistories(ctx, c, p, card, ids[1:], accounts[1:])
 		if err != nil {
 			return err
 		}
-		if err := p.assess(c, score, histories[0], histories[1]); err != nil {
+		if err := p.assess(s.Risk, c, card.token, score, histories[0], histories[1]); err != nil {
 			return err
 		}
 		s.chooseFirst(c, p)
@@ -76,9 +84,9 @@ func (s *Service) create(ctx context.Context, from Caller, in paymentRequest) (p
 }
 
 // addToHistories adds a new payment to the histories of its payer and its card.
-func (s *Service) addToHistories(ctx context.Context, c *settings.Settings, p *Payment, ids []string, stored []store.Account) (changes []store.Change, histories [2]risk.History, err error) {
+func (s *Service) addToHistories(ctx context.Context, c *settings.Settings, p *Payment, card card, ids []string, stored []store.Account) (changes []store.Change, histories [2]risk.History, err error) {
 	in := p.Request
-	for i, subject := range []string{in.Payer, in.CardToken} {
+	for i, subject := range []string{in.Payer, card.token} {
 		if histories[i], err = store.Decode[risk.History](stored[i]); err != nil {
 			return nil, histories, err
 		}
@@ -95,7 +103,9 @@ func (s *Service) addToHistories(ctx context.Context, c *settings.Settings, p *P
 			changes = append(changes, s.Store.Write(ids[i], stored[i], histories[i]))
 		}
 	}
-	return changes, histories, nil
+	earlier, err := s.historyInClear(ctx, c.Rules(), p.Merchant, card)
+	histories[1] = append(earlier, histories[1]...)
+	return changes, histories, err
 }
 
 // draft returns a payment with its terms and possible channels.
@@ -132,18 +142,19 @@ func (p *Payment) forRisk() risk.Payment {
 }
 
 // assess applies the risk rules and the routes.
-func (p *Payment) assess(c *settings.Settings, score *float64, payer, card risk.History) error {
+func (p *Payment) assess(checker risk.Checker, c *settings.Settings, cardToken string, score *float64, payer, card risk.History) error {
 	in, facts := p.Request, risk.Facts{Payment: p.forRisk(), Score: score, PayerHistory: payer, CardHistory: card}
-	switch p.Risk = (riskCheck{Verdict: c.Rules().Assess(facts), SettingsVersion: c.Version, Score: score}); p.Risk.Action {
+	facts.CardToken = cardToken
+	verdict, route, err := checker.Decide(c.Rules(), facts)
+	if err != nil {
+		return err
+	}
+	switch p.Risk = (riskCheck{Verdict: verdict, SettingsVersion: c.Version, Score: score}); p.Risk.Action {
 	case risk.Deny:
 		p.finish(Denied, reasonRisk, p.Created)
 		return nil
 	case risk.Challenge:
 		p.Risk.Challenge = challengeOpen
-	}
-	route, err := c.Rules().Route(facts)
-	if err != nil {
-		return problem.Refused("no_channel", "", "%v", err)
 	}
 	if p.Route = route.Name; route.Name != "" {
 		p.Channels = slices.DeleteFunc(p.Channels, func(name string) bool { return !slices.Contains(route.Channels, name) })

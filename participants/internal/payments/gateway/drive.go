@@ -15,6 +15,11 @@ import (
 // Drive advances a payment until it must wait. poll also queries an order that waits for its payer.
 // Several processes may drive one payment at once. ended is set only if this process has committed the outcome.
 func (s *Service) Drive(ctx context.Context, p *Payment, poll bool) (ended *Payment, _ error) {
+	// Without the key, an attempt or a refund's request would be recorded as sent, and then count as lost.
+	if _, err := s.cardToken(p); err != nil && (p.Outcome == "" || p.RefundTotal(Processing) > 0) {
+		p.unchoose()
+		return nil, err
+	}
 	for changed := true; changed; {
 		c, err := s.Settings.Current(ctx)
 		if err != nil {
@@ -74,9 +79,15 @@ func (s *Service) call(ctx context.Context, c *settings.Settings, p *Payment, f 
 	if !known {
 		return channel.Result{}, fmt.Errorf("channel %s is missing from this process's channels file", name)
 	}
+	token, err := s.cardToken(p)
+	if err != nil {
+		return channel.Result{}, err
+	}
+	order := p.order()
+	order.CardToken = token
 	ctx, cancel := context.WithTimeout(ctx, c.ChannelTimeout())
 	defer cancel()
-	result, err := f(adapter, ctx, p.order())
+	result, err := f(adapter, ctx, order)
 	if err != nil {
 		return channel.Result{}, fmt.Errorf("channel %s, order %s: %w", name, p.last().OrderID, err)
 	}

@@ -9,10 +9,12 @@ import (
 	"errors"
 	"log/slog"
 	"net/http"
+	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/api/client"
+	"github.com/lockstep-tx/lockstep/internal/encryption"
 	"github.com/lockstep-tx/lockstep/participants/internal/channel"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/accounting"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/core"
@@ -34,10 +36,13 @@ type Service struct {
 	Notifier *messages.Sender
 	Tasks    *tasks.Pool
 	Log      *slog.Logger
+	// Keyset encrypts card tokens. It may be nil.
+	Keyset *encryption.Keyring
 
-	router      routing.Router
-	startErrors startErrors
-	commitTime  atomic.Int64 // the duration of a payment's latest commit
+	router            routing.Router
+	startErrors       startErrors
+	clearCardsWarning sync.Once
+	commitTime        atomic.Int64 // the duration of a payment's latest commit
 }
 
 // Balances is what a channel payment shares with balance payments: its order, its payer's history, and a top-up's buyer.

@@ -74,6 +74,8 @@ type Payment struct {
 	// These require the balances' data format 6. Unrelated is core.Stake.Unrelated.
 	Unrelated bool             `json:"unrelated,omitempty"`
 	Adjusted  []adjustedAmount `json:"adjusted,omitempty"`
+	// SealedCard replaces Request.CardToken if the service has a keyset; see cards.go.
+	SealedCard []byte `json:"sealed_card,omitempty"`
 
 	// written is the version that this process has just committed, if any. The next step can start from it without a read.
 	written store.Record
@@ -101,9 +103,10 @@ type attempt struct {
 	State   State     `json:"state"`
 	Created time.Time `json:"created"`
 	// Takeover is when another process stops waiting for the result of Start.
-	Takeover  time.Time `json:"takeover,omitzero"`
-	Reference string    `json:"reference,omitempty"`
-	PayURL    string    `json:"pay_url,omitempty"`
+	Takeover  time.Time         `json:"takeover,omitzero"`
+	Reference string            `json:"reference,omitempty"`
+	PayURL    string            `json:"pay_url,omitempty"`
+	PayParams channel.PayParams `json:"pay_params,omitzero"`
 	// Code says why the attempt is closing, closed or failed.
 	Code string `json:"code,omitempty"`
 	// Returned is when the channel gave back a payment that arrived during the close.
@@ -169,7 +172,7 @@ func (p *Payment) State() State {
 func (p *Payment) order() channel.Order {
 	a, r := p.collecting(), p.Request
 	return channel.Order{
-		ID: a.OrderID, Amount: r.Amount, Currency: r.Currency, Description: r.Description, CardToken: r.CardToken,
+		ID: a.OrderID, Amount: r.Amount, Currency: r.Currency, Description: r.Description, OpenID: r.OpenID,
 		Created: a.Created, Expires: p.Expires, Reference: a.Reference, Approval: a.Approval,
 		Abandoned: a.Abandoned || a.Code == codeLostResponse, // Older releases recorded only the code.
 	}

@@ -10,27 +10,28 @@ import (
 
 // PaymentView is a payment in a response. It omits the card token, and shows a pay URL only while it can be paid.
 type PaymentView struct {
-	ID            string           `json:"id"`
-	Merchant      string           `json:"merchant"`
-	OrderNo       string           `json:"order_no"`
-	State         State            `json:"state"`
-	Reason        string           `json:"reason,omitempty"`
-	Method        channel.Kind     `json:"method"`
-	Amount        int64            `json:"amount"`
-	Currency      string           `json:"currency"`
-	Refunded      int64            `json:"refunded"`
-	PayURL        string           `json:"pay_url,omitempty"`
-	Created       time.Time        `json:"created"`
-	Expires       time.Time        `json:"expires"`
-	PaidAt        time.Time        `json:"paid_at,omitzero"`
-	Risk          riskCheck        `json:"risk"`
-	Route         string           `json:"route,omitempty"`
-	Terms         accounting.Terms `json:"settlement"`
-	Attempts      []attemptView    `json:"attempts"`
-	Legs          []accounting.Leg `json:"legs,omitempty"`
-	Refunds       []RefundView     `json:"refunds,omitempty"`
-	Notifications messages.Notices `json:"notifications,omitempty"`
-	TopUp         string           `json:"top_up,omitempty"`
+	ID            string            `json:"id"`
+	Merchant      string            `json:"merchant"`
+	OrderNo       string            `json:"order_no"`
+	State         State             `json:"state"`
+	Reason        string            `json:"reason,omitempty"`
+	Method        channel.Kind      `json:"method"`
+	Amount        int64             `json:"amount"`
+	Currency      string            `json:"currency"`
+	Refunded      int64             `json:"refunded"`
+	PayURL        string            `json:"pay_url,omitempty"`
+	PayParams     channel.PayParams `json:"pay_params,omitzero"`
+	Created       time.Time         `json:"created"`
+	Expires       time.Time         `json:"expires"`
+	PaidAt        time.Time         `json:"paid_at,omitzero"`
+	Risk          riskCheck         `json:"risk"`
+	Route         string            `json:"route,omitempty"`
+	Terms         accounting.Terms  `json:"settlement"`
+	Attempts      []attemptView     `json:"attempts"`
+	Legs          []accounting.Leg  `json:"legs,omitempty"`
+	Refunds       []RefundView      `json:"refunds,omitempty"`
+	Notifications messages.Notices  `json:"notifications,omitempty"`
+	TopUp         string            `json:"top_up,omitempty"`
 	// Corrected is what reconciliation has added to the amount that the channel collected.
 	Corrected int64 `json:"corrected,omitempty"`
 	// Adjusted is the same for operators' adjustments, such as chargebacks.
@@ -77,6 +78,7 @@ func (p *Payment) View() PaymentView {
 	}
 	if v.State == AwaitingPayer {
 		v.PayURL = p.last().PayURL
+		v.PayParams = p.last().PayParams
 	}
 	for _, a := range p.Attempts {
 		v.Attempts = append(v.Attempts, attemptView{a.Channel, a.OrderID, a.State, a.Reference, a.Code, a.Review})

@@ -32,6 +32,8 @@ type paymentRequest struct {
 	TopUp string `json:"top_up,omitempty"`
 	// Order is the id of the order's reservation. The payment is then refused unless that is open.
 	Order string `json:"order,omitempty"`
+	// OpenID is the payer's id in a WeChat mini program. It selects a JSAPI payment instead of a QR code.
+	OpenID string `json:"openid,omitempty"`
 }
 
 // RefundRequest is the body of a refund.
@@ -46,7 +48,10 @@ const (
 	maxExpiry     = 7 * 24 * 60 * 60
 )
 
-var cardTokenPattern = regexp.MustCompile(`^[0-9]{12,19}$`)
+var (
+	cardTokenPattern = regexp.MustCompile(`^[0-9]{12,19}$`)
+	openIDPattern    = regexp.MustCompile(`^[A-Za-z0-9_-]{1,128}$`)
+)
 
 // normalize validates a request. It gives each risk input one spelling, so that another spelling cannot avoid a block list.
 func (r *paymentRequest) normalize() error {
@@ -70,6 +75,8 @@ func (r *paymentRequest) normalize() error {
 		return problem.Invalid("card_token", "it must be a network token of 12 to 19 digits")
 	case r.Method != channel.Card && (r.CardToken != "" || r.ManualCapture):
 		return problem.Invalid("method", "card_token and manual_capture apply only to the method card")
+	case r.OpenID != "" && (r.Method != channel.WeChat || !openIDPattern.MatchString(r.OpenID)):
+		return problem.Invalid("openid", "it applies only to the method wechat, and has up to 128 letters, digits, hyphens and underscores")
 	case r.ExpiresIn < minExpiry || r.ExpiresIn > maxExpiry:
 		return problem.Invalid("expires_in", "it must be %d to %d seconds", minExpiry, maxExpiry)
 	case r.Order != "" && r.TopUp != "":

@@ -78,6 +78,7 @@ func (p *Payment) started(result channel.Result, unknown bool, now time.Time) {
 		a.State = Authorized
 	case !unknown && result.State == channel.AwaitingPayer:
 		a.State, a.PayURL = AwaitingPayer, result.PayURL
+		a.PayParams = result.PayParams
 	case !unknown && result.State == channel.Unavailable:
 		a.State = Failed
 	case !unknown && result.State == channel.Declined:

@@ -63,7 +63,8 @@ type Sender struct {
 	EditNotices map[string]func(ctx context.Context, account string, edit func(Notices) error) error
 	Log         *slog.Logger
 
-	pauses sync.Map // see pausedUntil
+	pauses   sync.Map // see pausedUntil
+	accepted sync.Map // when each URL last accepted a message
 }
 
 // LocalReader reads this region's database.

@@ -29,7 +29,7 @@ func (s *Sender) post(ctx context.Context, c *settings.Settings, merchant, url s
 	_, err := s.Client.Post(ctx, notifyTimeout, merchant, url, body)
 	now := s.Store.Clock()
 	if err == nil {
-		s.pauses.Store(acceptedAt(url), now)
+		s.accepted.Store(url, now)
 		return nil
 	}
 	pause := signing.RetryAfter(err, now)
@@ -39,13 +39,11 @@ func (s *Sender) post(ctx context.Context, c *settings.Settings, merchant, url s
 	if until := now.Add(pause); pause > 0 && until.After(s.pausedUntil(url)) {
 		s.pauses.Store(url, until)
 	}
-	if accepted, ok := s.pauses.Load(acceptedAt(url)); ok && signing.TooManyRequests(err) && now.Sub(accepted.(time.Time)) < pause+healthyFor {
+	if accepted, ok := s.accepted.Load(url); ok && signing.TooManyRequests(err) && now.Sub(accepted.(time.Time)) < pause+healthyFor {
 		return errRateLimited
 	}
 	return err
 }
-
-type acceptedAt string
 
 // pausedUntil returns the end of a URL's last pause, or the zero time.
 func (s *Sender) pausedUntil(url string) time.Time {

@@ -21,7 +21,8 @@ requestBodies:
 
 responses:
   Failure:
-    description: After 400, 401, 404, 409 or 422, correct the request. After 503 the outcome is unknown, so repeat the same request.
+    description: After 400, 401, 404, 409 or 422, correct the request. After 503 the outcome is unknown, so repeat the same request. Do that after 429 too.
+    headers: {Retry-After: {description: The seconds to wait after 429., schema: {type: integer}}}
     content: {application/problem+json: {schema: {$ref: "#/components/schemas/Problem"}}}
   RefundResult:
     description: 200 if it is refunded, and 202 while it is processing.
@@ -67,6 +68,18 @@ schemas:
       detail: {type: string}
       field: {type: string, description: The field or parameter that is wrong.}
       payment: {type: string}
+
+  PayParams:
+    type: object
+    description: Pass them to wx.requestPayment while the state is awaiting_payer.
+    required: [appId, timeStamp, nonceStr, package, signType, paySign]
+    properties:
+      appId: {type: string}
+      timeStamp: {type: string}
+      nonceStr: {type: string}
+      package: {type: string}
+      signType: {type: string}
+      paySign: {type: string}
 
   Leg:
     type: object

@@ -5,7 +5,7 @@ info:
   description: |
     Merchants call these routes at --public-listen, in any region. Every POST can be repeated.
 
-    Sign each request with Ed25519. The signed text has five parts, joined by line feeds: Lockstep-Merchant, Lockstep-Timestamp,
+    Sign each request with Ed25519 or SHA256withRSA. The signed text has five parts, joined by line feeds: Lockstep-Merchant, Lockstep-Timestamp,
     the method, the path with its query as sent, and the body. A list answers 400 to a parameter that it does not know.
 security: [{merchant: [], timestamp: [], signature: []}]
 paths:
@@ -165,6 +165,7 @@ components:
         description: {type: string, maxLength: 127}
         card_token: {type: string, pattern: "^[0-9]{12,19}$", description: "For card: a network token. Never send a card number."}
         manual_capture: {type: boolean, description: "For card: stop at authorized."}
+        openid: {type: string, maxLength: 128, description: "For wechat: the payer's id in your mini program. The answer then has pay_params."}
         expires_in: {type: integer, format: int64, minimum: 120, maximum: 604800, description: Seconds. The default is 900.}
         order: {type: string, description: The id of a reservation that the payment sells.}
         top_up: {type: string, description: The buyer whose balance receives the amount.}
@@ -191,6 +192,7 @@ components:
         adjusted: {$ref: "#/components/schemas/Amount"}
         refundable: {$ref: "#/components/schemas/Amount"}
         pay_url: {type: string, description: Show it as a QR code while the state is awaiting_payer.}
+        pay_params: {$ref: "#/components/schemas/PayParams"}
         top_up: {type: string}
         created: {$ref: "#/components/schemas/Time"}
         expires: {$ref: "#/components/schemas/Time"}

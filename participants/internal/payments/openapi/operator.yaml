@@ -3,7 +3,7 @@ info:
   title: Lockstep payments, settings, lists and day end
   version: "1"
   description: |
-    Operators call these routes at --listen, in any region. With TLS, the client's certificate must be named in --allow-client.
+    Operators call these routes at --listen, in any region. With TLS, the caller needs the route's right; see docs/access.md.
     A list answers 400 to a parameter that it does not know. The balance API is described at /v1/openapi.json.
 paths:
   /settings:
@@ -503,11 +503,16 @@ components:
       properties:
         version: {$ref: "#/components/schemas/Version"}
         currency: {$ref: "#/components/schemas/Currency"}
-        public_keys: {type: array, nullable: true, maxItems: 4, items: {type: string, description: An Ed25519 key in PEM.}}
+        public_keys: {type: array, nullable: true, maxItems: 4, items: {type: string, description: An Ed25519 or RSA key in PEM.}}
         fee: {$ref: "#/components/schemas/Price"}
         method_fees: {type: object, description: By method., additionalProperties: {$ref: "#/components/schemas/Price"}}
         notify_url: {type: string}
         top_ups: {type: boolean}
+        rate_limit:
+          type: object
+          description: At each process, for signed requests and separately for balance payments.
+          required: [per_second]
+          properties: {per_second: {type: integer, minimum: 1}, burst: {type: integer, description: The default is per_second.}}
         disabled: {type: boolean}
         alias:
           type: object
@@ -592,6 +597,7 @@ components:
         adjusted: {$ref: "#/components/schemas/Amount"}
         refundable: {$ref: "#/components/schemas/Amount"}
         pay_url: {type: string}
+        pay_params: {$ref: "#/components/schemas/PayParams"}
         top_up: {type: string}
         created: {$ref: "#/components/schemas/Time"}
         expires: {$ref: "#/components/schemas/Time"}

@@ -23,8 +23,9 @@ type Request struct {
 	ExpiresIn     int64        `json:"expires_in,omitempty"`
 	Payer         string       `json:"payer,omitempty"`
 	payment.Risk
-	TopUp string `json:"top_up,omitempty"`
-	Order string `json:"order,omitempty"`
+	TopUp  string `json:"top_up,omitempty"`
+	Order  string `json:"order,omitempty"`
+	OpenID string `json:"openid,omitempty"`
 }
 
 // Payment is a new payment.

@@ -30,6 +30,13 @@ func (all *Failures) note(rule string, f Facts) {
 	all.byRule[rule] = f
 }
 
+// Any reports whether Current has anything to check.
+func (all *Failures) Any() bool {
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	return len(all.byRule) > 0
+}
+
 // Current returns an error for each recent failure that the rules would repeat. A corrected rule is thus cleared at once.
 func (all *Failures) Current(rules *Set, now time.Time) (failing []error) {
 	all.mu.Lock()

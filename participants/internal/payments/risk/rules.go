@@ -182,17 +182,6 @@ func (s *Set) Assess(f Facts) Verdict {
 	return Verdict{Action: Allow}
 }
 
-// Route returns the first matching route, or the zero Route.
-func (s *Set) Route(f Facts) (Route, error) {
-	switch i, err := s.first(s.routes, f); {
-	case err != nil:
-		return Route{}, fmt.Errorf("route %q failed: %w", s.config.Routes[i].Name, err)
-	case i >= 0:
-		return s.config.Routes[i], nil
-	}
-	return Route{}, nil
-}
-
 // decide is Assess, followed by the first matching route if the payment needs a channel.
 func (s *Set) decide(f Facts) (Verdict, Route) {
 	verdict := s.Assess(f)

@@ -46,14 +46,19 @@ type cached[T editable] struct {
 
 // get returns nil if the document does not exist.
 func (c *cache[T]) get(ctx context.Context, s *store.Store, id string) (none T, err error) {
-	if value, fresh := c.lookUp(id, s.Now()); fresh {
-		return value, nil
-	}
-	value, err := c.refresh(ctx, s, id)
+	value, err := c.local(ctx, s, id)
 	if err != nil || value != none {
 		return value, err
 	}
 	return c.fetch(ctx, s, id) // It may not have been replicated yet. A new database cannot tell whether it is the home.
+}
+
+// local is get without a read in another region.
+func (c *cache[T]) local(ctx context.Context, s *store.Store, id string) (T, error) {
+	if value, fresh := c.lookUp(id, s.Now()); fresh {
+		return value, nil
+	}
+	return c.refresh(ctx, s, id)
 }
 
 func (c *cache[T]) lookUp(id string, now time.Time) (value T, fresh bool) {

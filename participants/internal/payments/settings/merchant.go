@@ -1,8 +1,10 @@
 package settings
 
 import (
-	"crypto/ed25519"
+	"crypto"
+	"crypto/rsa"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -28,12 +30,22 @@ type Merchant struct {
 	// Disabled refuses new payments. Queries and refunds still work.
 	Disabled bool `json:"disabled,omitempty"`
 	// TopUps lets the merchant's channel payments credit buyers' balances.
-	TopUps bool `json:"top_ups,omitempty"`
+	TopUps    bool       `json:"top_ups,omitempty"`
+	RateLimit *RateLimit `json:"rate_limit,omitempty"`
 	// Alias is set by the service if the merchant's id in the balance API is not valid here.
 	Alias *alias `json:"alias,omitempty"`
 
-	keys []ed25519.PublicKey
+	keys []crypto.PublicKey
 }
+
+// RateLimit bounds a merchant's requests at each process.
+type RateLimit struct {
+	PerSecond int `json:"per_second"`
+	// Burst defaults to PerSecond.
+	Burst int `json:"burst,omitempty"`
+}
+
+const maxRate = 1_000_000
 
 type alias struct {
 	Balance string `json:"balance_api"`
@@ -79,6 +91,9 @@ func ParseMerchant(text string) (*Merchant, error) {
 		if err := fee.Check(m.Currency); err != nil {
 			return nil, problem.Invalid("method_fees."+string(method), "%v", err)
 		}
+	}
+	if l := m.RateLimit; l != nil && (l.PerSecond < 1 || l.Burst < 0 || max(l.PerSecond, l.Burst) > maxRate) {
+		return nil, problem.Invalid("rate_limit", "per_second and the optional burst must be 1 to %d; omit rate_limit for no limit", maxRate)
 	}
 	if err := signing.CheckURL(m.NotifyURL); err != nil && m.NotifyURL != "" {
 		return nil, problem.Invalid("notify_url", "%v", err)
@@ -133,7 +148,15 @@ func IsAlias(name string) bool { return aliasPattern.MatchString(name) }
 var MerchantPattern = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9_-]{0,47}$`)
 
 // Keys returns the parsed PublicKeys.
-func (m *Merchant) Keys() []ed25519.PublicKey { return m.keys }
+func (m *Merchant) Keys() []crypto.PublicKey { return m.keys }
+
+// HasRSAKey reports whether one of PublicKeys is an RSA key.
+func (m *Merchant) HasRSAKey() bool {
+	return slices.ContainsFunc(m.keys, func(key crypto.PublicKey) bool {
+		_, isRSA := key.(*rsa.PublicKey)
+		return isRSA
+	})
+}
 
 // DefaultMerchant returns the first version of a merchant without fees or keys. name is its id in the balance API.
 func DefaultMerchant(name, currency string) *Merchant {

@@ -55,6 +55,11 @@ func (s *Source) Merchant(ctx context.Context, id string) (*Merchant, error) {
 	return s.merchants.get(ctx, s.store, store.MerchantAccount(id))
 }
 
+// LocalMerchant is Merchant, but also returns nil for settings that have not reached this region.
+func (s *Source) LocalMerchant(ctx context.Context, id string) (*Merchant, error) {
+	return s.merchants.local(ctx, s.store, store.MerchantAccount(id))
+}
+
 // FetchMerchant reads a merchant's settings in their home. They must exist.
 func (s *Source) FetchMerchant(ctx context.Context, id string) (m *Merchant, err error) {
 	if MerchantPattern.MatchString(id) {

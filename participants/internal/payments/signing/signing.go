@@ -1,4 +1,5 @@
-// Package signing signs and verifies HTTP requests with Ed25519. Merchants sign their calls, and the gateway its notifications.
+// Package signing signs and verifies HTTP requests. Merchants sign their calls with Ed25519 or RSA, and the gateway its
+// notifications with Ed25519.
 //
 // Only public keys are shared, so the replicated settings contain no secret.
 package signing
@@ -6,7 +7,10 @@ package signing
 import (
 	"bytes"
 	"context"
+	"crypto"
 	"crypto/ed25519"
+	"crypto/rsa"
+	"crypto/sha256"
 	"crypto/x509"
 	"encoding/base64"
 	"encoding/pem"
@@ -31,6 +35,9 @@ const (
 // maxSkew limits how long a captured request can be repeated. A repeat moves no money: every operation is idempotent.
 const maxSkew = 5 * time.Minute
 
+// The upper bound limits the work that an unauthenticated request causes.
+const minRSABits, maxRSABits = 2048, 4096
+
 func message(r *http.Request, body []byte) []byte {
 	return fmt.Appendf(nil, "%s\n%s\n%s\n%s\n%s", r.Header.Get(HeaderMerchant), r.Header.Get(HeaderTimestamp), r.Method, r.URL.RequestURI(), body)
 }
@@ -53,20 +60,32 @@ func sign(key ed25519.PrivateKey, r *http.Request, body []byte) string {
 }
 
 // Verify accepts a recent request that one of the keys has signed.
-func Verify(keys []ed25519.PublicKey, r *http.Request, body []byte, now time.Time) error {
+func Verify[K crypto.PublicKey](keys []K, r *http.Request, body []byte, now time.Time) error {
 	seconds, err := strconv.ParseInt(r.Header.Get(HeaderTimestamp), 10, 64)
 	if err != nil || now.Sub(time.Unix(seconds, 0)).Abs() > maxSkew {
 		return fmt.Errorf("%s must be Unix seconds within %v of %d", HeaderTimestamp, maxSkew, now.Unix())
 	}
 	signature, err := base64.StdEncoding.DecodeString(r.Header.Get(HeaderSignature))
-	if err != nil || len(signature) != ed25519.SignatureSize {
-		return fmt.Errorf("%s must be an Ed25519 signature in standard base64", HeaderSignature)
+	if err != nil || len(signature) != ed25519.SignatureSize && len(signature) < minRSABits/8 {
+		return fmt.Errorf("%s must be an Ed25519 signature in standard base64, or an RSA one", HeaderSignature)
 	}
 	signed := message(r, body)
-	if !slices.ContainsFunc(keys, func(key ed25519.PublicKey) bool { return ed25519.Verify(key, signed, signature) }) {
+	if !slices.ContainsFunc(keys, func(key K) bool { return hasSigned(key, signed, signature) }) {
 		return errors.New("the merchant is unknown, or none of its keys signed the merchant, timestamp, method, path and body, joined by line feeds")
 	}
 	return nil
+}
+
+// hasSigned takes the algorithm from the stored key, never from the request.
+func hasSigned(key crypto.PublicKey, text, signature []byte) bool {
+	switch key := key.(type) {
+	case ed25519.PublicKey:
+		return ed25519.Verify(key, text, signature)
+	case *rsa.PublicKey:
+		digest := sha256.Sum256(text)
+		return rsa.VerifyPKCS1v15(key, crypto.SHA256, digest[:], signature) == nil
+	}
+	return false
 }
 
 // ParsePrivateKey reads a PKCS #8 key in PEM.
@@ -104,19 +123,26 @@ func ParseKeys(text []byte) (keys Keys, err error) {
 	return keys, nil
 }
 
-// ParsePublicKey reads a public key in PEM, or only the base64 line of that PEM.
-func ParsePublicKey(text string) (ed25519.PublicKey, error) {
+// ParsePublicKey reads an Ed25519 or RSA public key in PEM, or only the base64 text of that PEM.
+func ParsePublicKey(text string) (crypto.PublicKey, error) {
 	der, err := base64.StdEncoding.DecodeString(strings.TrimSpace(text))
 	if block, _ := pem.Decode([]byte(text)); block != nil {
 		der, err = block.Bytes, nil
 	}
+	var parsed any
 	if err == nil {
-		parsed, err := x509.ParsePKIXPublicKey(der)
-		if key, ok := parsed.(ed25519.PublicKey); ok && err == nil {
-			return key, nil
+		if parsed, err = x509.ParsePKIXPublicKey(der); err != nil {
+			parsed, err = x509.ParsePKCS1PublicKey(der)
 		}
 	}
-	return nil, errors.New("it is not an Ed25519 public key; use the output of openssl pkey -pubout")
+	rsaKey, isRSA := parsed.(*rsa.PublicKey)
+	switch _, isEd25519 := parsed.(ed25519.PublicKey); {
+	case err != nil, !isEd25519 && !isRSA:
+		return nil, errors.New("it is not an Ed25519 public key or an RSA one; use the output of openssl pkey -pubout")
+	case isRSA && (rsaKey.N.BitLen() < minRSABits || rsaKey.N.BitLen() > maxRSABits):
+		return nil, fmt.Errorf("the RSA key has %d bits; it must have %d to %d", rsaKey.N.BitLen(), minRSABits, maxRSABits)
+	}
+	return parsed, nil
 }
 
 // PublicKeyText returns the public half of a key in PEM.
