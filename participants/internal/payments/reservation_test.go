@@ -7,6 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/messages"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/store"
 	api "github.com/lockstep-tx/lockstep/participants/payment"
 )
 
@@ -76,4 +78,36 @@ func TestAReservationIsSoldAtItsExpiryAfterARestart(t *testing.T) {
 	f.awaitStock(998, 2, 0) // The older format has kept the stock reserved, and the process has forgotten the order.
 	f.formats["payments"] = 5
 	f.awaitStock(998, 0, 2)
+}
+
+func TestAnotherCardPaysAReservationOnce(t *testing.T) {
+	f := newJoined(t)
+	order := fmt.Sprintf(`,"order":%q`, f.reserve("1", 3600))
+	f.reserve("taken", 3600)
+	f.want(pay, strings.Replace(card("1", 500, order), goodCard, declinedCard, 1), 422, "declined")
+	f.want(pay, card("taken", 500, order), 409, "order_reserved")
+	f.want(pay, card("2", 500, order), 200, "paid")
+	f.want(pay, card("3", 500, order), 409, "duplicate_order")
+	for _, orderNo := range []string{"1", "2"} {
+		f.private(pay, fromBalance(orderNo, 500, ""), 409, "duplicate_order")
+	}
+	f.awaitStock(996, 2, 2)
+	f.booked(sums{"channel:cheap": -500, "fees": 5, "merchant": 495})
+	booked, err := messages.OfBatch(t.Context(), f.store, store.BatchAccount("shop", 1))
+	must(t, err)
+	equal(t, "the message's articles", string(store.Encode(booked[0].Items)), `[{"sku":"book","n":2}]`)
+}
+
+func TestATopUpSellsNoReservation(t *testing.T) {
+	f := newJoined(t)
+	f.audited.Store(false)
+	for _, format := range []uint32{5, 6} {
+		f.formats["payments"] = format
+		reserved, toppedUp := fmt.Sprint("reserved ", format), fmt.Sprint("topped up ", format)
+		f.reserve(reserved, 3600)
+		f.want(pay, card(reserved, 1, `,"top_up":"ann"`), 409, "order_reserved")
+		f.want(pay, card(toppedUp, 1, `,"top_up":"ann"`), 200, "paid")
+		f.private("POST /v1/orders", `{"merchant":"shop","order_no":"`+toppedUp+`","items":[{"sku":"book","n":1}]}`, 409, "duplicate_order")
+	}
+	f.awaitStock(996, 4, 0)
 }

@@ -128,7 +128,7 @@ func (s *Service) planMerchant(ctx context.Context, c *settings.Settings, p *pla
 	return nil
 }
 
-// planBuyer checks what the buyer's branch does not. An account's existence and currency never change.
+// planBuyer checks what a credit's branch does not. An account's existence and currency never change.
 func (s *Service) planBuyer(ctx context.Context, p *plan, in request) error {
 	buyer, err := s.Balances.Buyer(ctx, in.Buyer)
 	if err != nil {

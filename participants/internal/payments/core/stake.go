@@ -38,12 +38,23 @@ var ChannelBranches = map[string]tcc{
 	branchBuyerRelease:  locking(nil, func(a *Account, _ Posting) { a.Claims-- }),
 	branchBuyerWithdraw: debit("insufficient_funds", func(a *Account, n int64) { a.Deposited -= n }),
 	// The channel has the money, so this is never refused. GET /state lists a buyer who was closed meanwhile.
-	branchBuyerTopUp: unchecked(credit(func(a *Account, n int64) { a.Deposited += n })),
-	// The channel has taken the money back, so this is never refused either. Its sender has checked the buyer's currency.
-	branchBuyerChargeBack: unchecked(debit("", func(a *Account, n int64) {
+	branchBuyerTopUp:      unchecked(credit(func(a *Account, n int64) { a.Deposited += n })),
+	branchBuyerChargeBack: chargeBack(),
+}
+
+// chargeBack debits a buyer whatever its funds and status, because the channel has already taken the money back.
+func chargeBack() tcc {
+	b := debit("", func(a *Account, n int64) {
 		a.Deposited -= n
 		a.ChargedBack += n
-	})),
+	})
+	b.Check = func(a Account, p Posting) error {
+		if opened := a.Opening(); opened == nil || opened.Currency != p.Currency {
+			return notOpen(p.Account)
+		}
+		return nil
+	}
+	return b
 }
 
 func (a *Account) addClaims(p Posting, n int64) {

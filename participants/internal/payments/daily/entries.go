@@ -76,6 +76,9 @@ func (s *Reporter) GetEntries(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := s.catchUp(r.Context()); err != nil { // A list of rows could not say that it is incomplete.
+		return nil, problem.Unavailable("this region may lack another's entries: %v", err)
+	}
 	wanted := r.URL.Query().Get("type")
 	if r.URL.Query().Has("type") && !slices.Contains(entryTypes, wanted) {
 		return nil, problem.Invalid("type", "it must be one of: %s", strings.Join(entryTypes, ", "))
