@@ -98,6 +98,7 @@ func newChannelDay(t *testing.T, database map[string][]string) *channelDay {
 		d.operate("west", "POST", "/accounts", m{"kind": "buyer", "id": id, "balance": 1_000_000})
 		d.operate("west", "POST", "/accounts", m{"kind": "article", "id": id, "balance": 1_000_000})
 		d.balances += 1_000_000
+		d.balanceEvents = append(d.balanceEvents, "balance.opening opening")
 	}
 	return d
 }
@@ -321,6 +322,7 @@ func TestABusinessDayWithFourMethodsAndAFailover(t *testing.T) {
 	d.moreOrders(eastern, 12)
 	d.broker["east"].kill() // From here on, east's changes reach only the arbiter.
 	d.moreOrders(eastern, 6)
+	d.manualSteps("east")
 	d.killRegion("east")
 	d.gateways["east"].kill()
 	var slots []string
@@ -331,6 +333,7 @@ func TestABusinessDayWithFourMethodsAndAFailover(t *testing.T) {
 	d.moreOrders(eastern, 12)
 	d.await("every method has lost a response", func() bool { return len(d.lost) == len(channelMethods) && d.dollars > 0 && d.refunds > 0 })
 	stop()
+	d.manualStepsSurvived("west")
 
 	var matched int
 	days := slices.Compact([]string{firstDay, today()}) // two if the test ran over midnight
@@ -365,6 +368,7 @@ func TestABusinessDayWithFourMethodsAndAFailover(t *testing.T) {
 	d.settled("west", cycle)
 	d.settled("east", cycle)
 	d.consistent()
+	d.booksBalance(today())
 	d.listed("west", cycle)
 	d.listed("east", cycle)
 	t.Logf("%d orders, %d paid, %d refunds; lost responses %v", d.finished, d.paid, d.refunds, d.lost)

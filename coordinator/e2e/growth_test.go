@@ -158,7 +158,7 @@ func TestASingleRegionServiceIsImportedAndGrowsIntoTwoRegions(t *testing.T) {
 	runCLI(t, 1, "batch/1", "drift", "verify", "--context", file)
 	runCLI(t, 0, "", "drift", "apply", "--context", file)
 	var booked int
-	if err := errors.Join(db.QueryRow("SELECT count(*) FROM gateway_booked").Scan(&booked), db.Close()); err != nil || booked != 4 {
+	if err := errors.Join(db.QueryRow("SELECT count(*) FROM gateway_booked WHERE merchant = 'shop'").Scan(&booked), db.Close()); err != nil || booked != 4 {
 		t.Errorf("the repair restored %d of 4 index rows (%v)", booked, err)
 	}
 	process.stop()

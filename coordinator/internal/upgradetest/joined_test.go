@@ -3,7 +3,11 @@
 package upgradetest
 
 import (
+	"context"
+	"fmt"
+	"net/http"
 	"slices"
+	"strings"
 	"testing"
 )
 
@@ -75,6 +79,36 @@ func upgradeJoined(t *testing.T, old, current release, database databaseFlags) {
 	}
 	credits.repeatCalls(t, credits.finished)
 	all.check(t)
+
+	t.Log("current release: the switch posts an opening balance, and the old release then refuses the database")
+	wantText(t, current.run(t, 0, d.command("participant", "set", "payments", "--upgrade-format")...), "data format: 6")
+	checkReport(t, payments)
+	kill(joined[inEast])
+	wantText(t, old.run(t, 1, joined[inEast].argv...), "found format version 6")
+}
+
+// checkReport requires that the books have all that the old release's buyers hold.
+func checkReport(t *testing.T, s *paymentService) {
+	t.Helper()
+	var want int
+	for name, balance := range s.balances {
+		if strings.HasPrefix(name, "buyer ") {
+			want += balance
+		}
+	}
+	for _, base := range s.urls {
+		eventually(t, func(ctx context.Context) error {
+			var report struct {
+				Balanced bool
+				Buyers   []struct{ Books int } `json:"buyers_now"`
+			}
+			err := request(ctx, http.MethodGet, base+"/reports/2026-01-01", "", &report)
+			if err == nil && (!report.Balanced || report.Buyers[0].Books != want) {
+				err = fmt.Errorf("the buyers have %d, and the report has %+v", want, report)
+			}
+			return err
+		})
+	}
 }
 
 // adoptJoinedService follows docs/older-services.md with the data of both older services.
@@ -89,13 +123,14 @@ func adoptJoinedService(t *testing.T, current release, payments *paymentService,
 	t.Log("current release: both regions switch, and no earlier balance income reaches a book")
 	kill(g.services[inEast], payments.services[inEast])
 	current.start(t, joined[inEast])
-	for name, want := range map[string]string{"gateway": "data format: 2", "payments": "data format: 5"} {
+	for name, want := range map[string]string{"gateway": "data format: 2", "payments": "data format: 6"} {
 		wantText(t, current.run(t, 0, g.d.command("participant", "set", name, "--upgrade-format")...), want)
 	}
 	g.work(t, "joined")
 	g.check(t)
 	payments.check(t)
 	checkLists(t, payments)
+	checkReport(t, payments)
 	current.run(t, 0, g.d.command("drift", "verify")...)
 	kill(joined[:]...)
 	for _, older := range []*service{g.services[inEast], payments.services[inEast]} {

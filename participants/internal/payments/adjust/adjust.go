@@ -115,7 +115,7 @@ func (s *Service) commit(ctx context.Context, in request, p *plan) (*adjustment,
 	}
 	m := messages.Message{
 		Buyer: made.Buyer, Number: in.Number, AtMS: made.At.UnixMilli(), Fee: p.Fee, Gross: line.Gross, SettlementCurrency: line.SettlementCurrency,
-		Event: messages.Event{ID: made.ID, Type: made.Type, Payment: made.Payment, OrderNo: p.orderNo, Amount: p.Amount, Currency: p.Currency, Reason: made.Reason},
+		Event: messages.Event{ID: made.ID, Type: made.Type, Merchant: accounting.PlatformID, Payment: made.Payment, OrderNo: p.orderNo, Amount: p.Amount, Currency: p.Currency, Reason: made.Reason},
 	}
 	if made.Merchant != "" {
 		merchant, err := s.Settings.Merchant(ctx, made.Merchant)

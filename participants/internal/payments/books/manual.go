@@ -24,6 +24,7 @@ type Manual struct {
 
 // fundingEntry moves an amount from an account to the buyers.
 func fundingEntry(m messages.Message, from string, amount int64, author accounting.Author) entry {
+	m.Merchant = accounting.PlatformID // A receiver may verify the signature with this field.
 	posting := accounting.Counters{}
 	posting.Post([]accounting.Leg{{Account: from, Currency: m.Currency, Amount: -amount}, {Account: accounting.Buyers, Currency: m.Currency, Amount: amount}})
 	return entry{Message: m, posting: posting, manual: &Manual{Author: author, Legs: posting.Legs()}}

@@ -36,11 +36,14 @@ func scenarios() []scenario {
 	withdrawing := func(amount int64) Intent {
 		return Withdrawal{Account: AccountID(KindBuyer, "", "ann"), Number: "w", Amount: amount}
 	}
+	transfer := Withdrawal{Account: AccountID(KindBuyer, "", "ann"), To: "bob", Currency: "CNY", Number: "t", Amount: 600}
 	spendRest := Pay{Request: payment.Request{Merchant: "shop", OrderNo: "2", Buyer: "ann", Amount: 1400, Currency: "CNY"}}
 	setStatus := func(status string) Intent { return SetStatus{Buyer: "ann", Status: status} }
 	both := func(first, second Intent) [2][]Intent { return [2][]Intent{{first}, {second}} }
 	return []scenario{
 		{name: "a deposit and its repeat", clients: both(deposit, deposit)},
+		{name: "a deposit by two authors", clients: both(Authored(deposit, "one", ""), Authored(deposit, "another", ""))},
+		{name: "a transfer and its repeat", isLarge: true, clients: both(transfer, transfer)},
 		{name: "a withdrawal and its repeat", clients: both(withdrawing(600), withdrawing(600))},
 		{name: "two withdrawals with one number", isLarge: true, clients: both(withdrawing(600), withdrawing(300))},
 		{name: "a withdrawal and a payment that exceed the balance", isLarge: true, clients: both(withdrawing(600), pay)},
@@ -90,7 +93,7 @@ func explore(t *testing.T, faults, format int) map[transition]bool {
 }
 
 func TestEachRequestCountsOnceInEveryOrder(t *testing.T) {
-	transitions := explore(t, 1, ExtendedFormat)
+	transitions := explore(t, 1, AuditedFormat)
 	t.Run("the reference lists these steps", func(t *testing.T) { checkReference(t, transitions) })
 }
 
@@ -99,7 +102,7 @@ func TestEachRequestCountsOnceWithMoreFaults(t *testing.T) {
 		t.Skip("it takes minutes")
 	}
 	defer debug.SetMemoryLimit(debug.SetMemoryLimit(3 << 29)) // With GOGC=300 it would take 3 GB.
-	explore(t, 2, ExtendedFormat)
+	explore(t, 2, AuditedFormat)
 }
 
 func TestEachRequestCountsOnceWithoutStamps(t *testing.T) { explore(t, 1, StampFormat-1) }

@@ -205,7 +205,7 @@ func (e *explorer) checkMoney(w *world) {
 		if tx.op.Deposit != nil && tx.posted != 0 {
 			deposited += tx.op.Deposit.Amount
 		}
-		if tx.op.Withdraw != nil && tx.posted != 0 {
+		if tx.op.Withdraw != nil && tx.op.Withdraw.To == "" && tx.posted != 0 {
 			deposited -= tx.op.Withdraw.Amount
 		}
 	}
