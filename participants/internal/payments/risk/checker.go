@@ -95,6 +95,9 @@ func (c Checker) ScreenBalance(ctx context.Context, rules *Set, p Payment, id st
 		return "", err
 	}
 	verdict, _, err := c.Decide(rules, facts)
+	if failure, ok := errors.AsType[*payment.Problem](err); ok { // The balance API puts the text into a problem of its own.
+		err = errors.New(failure.Detail)
+	}
 	if err != nil {
 		return "", err
 	}
