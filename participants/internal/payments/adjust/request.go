@@ -7,6 +7,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/accounting"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/problem"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/settings"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/trail"
 )
 
@@ -64,5 +65,7 @@ func checkRange(field string, amount int64) error {
 
 func (in request) repeats(earlier request) bool {
 	in.Reason = earlier.Reason
+	in.Merchant = settings.MerchantID(in.Merchant)
+	earlier.Merchant = settings.MerchantID(earlier.Merchant)
 	return in == earlier
 }
