@@ -81,7 +81,7 @@ verify: ## fail if a generated file is not up to date (on a clean checkout)
 
 .PHONY: lint
 lint: ## gofmt and go vet on all Go files, golangci-lint on those added after BASELINE, oxlint and tsc on the console, Checkstyle and javac on Java
-	@unformatted=$$(gofmt -l chaos coordinator deploy docs internal participants region); \
+	@unformatted=$$(gofmt -l chaos coordinator deploy docs participants region); \
 	if [ -n "$$unformatted" ]; then echo "not formatted:"; echo "$$unformatted"; echo "next: gofmt -w ."; exit 1; fi
 	$(GO) vet -tags servers ./...
 	$(GATES) lint --baseline $(BASELINE)

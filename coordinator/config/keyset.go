@@ -1,6 +1,6 @@
 package config
 
-import "github.com/lockstep-tx/lockstep/internal/encryption"
+import "github.com/lockstep-tx/lockstep/region/encryption"
 
 func (c *Config) checkKeyset(bad func(key, format string, args ...any)) {
 	if c.Keyset != "" {

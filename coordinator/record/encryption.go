@@ -9,7 +9,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/record/recordpb"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
-	"github.com/lockstep-tx/lockstep/internal/encryption"
+	"github.com/lockstep-tx/lockstep/region/encryption"
 	"github.com/lockstep-tx/lockstep/region/format"
 )
 

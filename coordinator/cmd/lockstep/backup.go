@@ -21,7 +21,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/internal/backup"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/dial"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/services"
-	"github.com/lockstep-tx/lockstep/internal/encryption"
+	"github.com/lockstep-tx/lockstep/region/encryption"
 	"github.com/lockstep-tx/lockstep/region/registry"
 )
 

@@ -10,7 +10,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/config"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/doctor"
-	"github.com/lockstep-tx/lockstep/internal/encryption"
+	"github.com/lockstep-tx/lockstep/region/encryption"
 )
 
 type doctorCmd struct {

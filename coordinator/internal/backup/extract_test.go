@@ -7,7 +7,7 @@ import (
 
 	"github.com/tink-crypto/tink-go/v2/tink"
 
-	"github.com/lockstep-tx/lockstep/internal/encryption"
+	"github.com/lockstep-tx/lockstep/region/encryption"
 )
 
 func newKeys(t *testing.T) tink.DeterministicAEAD {

@@ -18,7 +18,7 @@ import (
 	"text/template"
 
 	"github.com/lockstep-tx/lockstep/coordinator/auth"
-	"github.com/lockstep-tx/lockstep/internal/encryption"
+	"github.com/lockstep-tx/lockstep/region/encryption"
 )
 
 //go:embed config.tmpl

@@ -12,11 +12,11 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lockstep-tx/lockstep/internal/encryption"
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/branch"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/balance"
+	"github.com/lockstep-tx/lockstep/region/encryption"
 	"github.com/lockstep-tx/lockstep/region/reconcile/channelfile"
 )
 

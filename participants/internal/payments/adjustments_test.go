@@ -29,6 +29,8 @@ func (f *joinedFixture) compareToday() {
 func TestAChargebackIsPostedOnceAndLowersWhatCanBeRefunded(t *testing.T) {
 	f := newBusinessDay(t, nil)
 	f.want(pay, strings.Replace(card("1", 1001, ""), "CNY", "USD", 1), 200, "paid")
+	notified := newInbox(t)
+	f.addMerchant("shop", fmt.Sprintf(`,"notify_url":%q`, notified.url))
 	f.commitDelay = 20 * time.Millisecond
 	var copies sync.WaitGroup
 	var statuses [4]int
@@ -43,6 +45,7 @@ func TestAChargebackIsPostedOnceAndLowersWhatCanBeRefunded(t *testing.T) {
 	f.want(on("1", "refunds"), `{"refund_no":"r","amount":398}`, 422, "397 of the payment")
 	f.want(on("1", "refunds"), `{"refund_no":"r","amount":397}`, 200, "refunded")
 	f.booked(sums{"fees": 71, "merchant": -71})
+	notified.has(t, "1 adjustment.chargeback -604", "1 refund.refunded 397")
 	f.settleToday("", 200, `"carried_out":-71`)
 	const entries = "GET /merchants/shop/settlements/" + today + "/entries?format=csv"
 	equal(t, "the file's start", f.private(entries, "", 200, "-6.04,USD,-43.04,0.00,-43.04,CNY,7.1250,,,,a,'=拒付\n")[:4], "\uFEFFm")

@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lockstep-tx/lockstep/internal/encryption"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/store"
+	"github.com/lockstep-tx/lockstep/region/encryption"
 )
 
 func newKeyset(t *testing.T) string {

@@ -22,7 +22,6 @@ import (
 	"log/slog"
 	"sync/atomic"
 
-	"github.com/lockstep-tx/lockstep/internal/encryption"
 	"github.com/lockstep-tx/lockstep/participants/branch"
 	"github.com/lockstep-tx/lockstep/participants/internal/channel"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/adjust"
@@ -41,6 +40,7 @@ import (
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/tasks"
 	"github.com/lockstep-tx/lockstep/participants/internal/recheck"
 	api "github.com/lockstep-tx/lockstep/participants/payment"
+	"github.com/lockstep-tx/lockstep/region/encryption"
 	"github.com/lockstep-tx/lockstep/region/format"
 	"github.com/lockstep-tx/lockstep/region/reconcile/channelfile"
 )

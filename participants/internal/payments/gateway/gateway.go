@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/api/client"
-	"github.com/lockstep-tx/lockstep/internal/encryption"
 	"github.com/lockstep-tx/lockstep/participants/internal/channel"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/accounting"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/core"
@@ -24,6 +23,7 @@ import (
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/settings"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/store"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/tasks"
+	"github.com/lockstep-tx/lockstep/region/encryption"
 )
 
 // Service is safe for concurrent use.

@@ -1,6 +1,7 @@
 package messages
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,7 +10,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lockstep-tx/lockstep/participants/internal/payments/accounting"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/settings"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/signing"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/store"
@@ -53,7 +53,7 @@ func NewDeliveries(c *settings.Settings, m *settings.Merchant, batch int64, all 
 	for _, to := range receivers {
 		d := &Delivery{Batch: batch, To: to, State: DeliveryPending, Next: now}
 		for i, message := range all {
-			if !message.Earlier && (to != settings.ToMerchant || message.Method == accounting.Balance) {
+			if !message.Earlier && (to != settings.ToMerchant || !settings.IsMethod(message.Method)) {
 				d.Left = append(d.Left, i)
 			}
 		}
@@ -147,7 +147,7 @@ func (d *Delivery) record(failure error, progressed bool, retrySeconds []int64, 
 
 // postEach returns the positions that are still left. It stops at a message that gets no answer, or finds the receiver overloaded.
 // Failed messages go last, so that one that always fails does not keep the others back.
-func (s *Sender) postEach(ctx context.Context, c *settings.Settings, merchant, url string, batch []outgoing, left []int) (_ []int, failure error) {
+func (s *Sender) postEach(ctx context.Context, c *settings.Settings, merchant, url string, batch []Message, left []int) (_ []int, failure error) {
 	var failed []int
 	for began := time.Now(); len(left) > 0 && time.Since(began) < deliverySlice && (failure == nil || errors.Is(failure, signing.ErrStatus) && !signing.Overloaded(failure)); left = left[1:] {
 		err := s.post(ctx, c, merchant, url, batch[left[0]])
@@ -165,13 +165,13 @@ func (s *Sender) postEach(ctx context.Context, c *settings.Settings, merchant, u
 	return append(left, failed...), failure
 }
 
-func (s *Sender) publish(ctx context.Context, topic string, batch []outgoing, left []int) ([]int, error) {
+func (s *Sender) publish(ctx context.Context, topic string, batch []Message, left []int) ([]int, error) {
 	if s.Publish == nil {
 		return left, errors.New("this process runs without --regions-file and --region, so it has no Kafka")
 	}
 	keys, values := make([]string, len(left)), make([][]byte, len(left))
 	for i, position := range left {
-		keys[i], values[i] = batch[position].Payment, store.Encode(batch[position])
+		keys[i], values[i] = cmp.Or(batch[position].Payment, batch[position].Buyer, batch[position].ID), store.Encode(batch[position])
 	}
 	ctx, cancel := context.WithTimeout(ctx, notifyTimeout)
 	defer cancel()

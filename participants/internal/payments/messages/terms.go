@@ -9,8 +9,6 @@ import (
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/settings"
 )
 
-type outgoing = Message
-
 // withTerms adds the settlement terms to a batch's messages. They follow from the payment and never change, so no batch stores them.
 func (s *Sender) withTerms(ctx context.Context, batch []Message) ([]Message, error) {
 	var ids []string
