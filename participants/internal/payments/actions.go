@@ -1,8 +1,10 @@
 package payments
 
 import (
+	"cmp"
 	"context"
 	"net/http"
+	"slices"
 
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/accounting"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/adjust"
@@ -40,22 +42,31 @@ func actionsOf(items []listing.Item) []*accounting.Action {
 
 // getAudit serves GET /audit.
 func (s *Service) getAudit(r *http.Request) (any, error) {
-	limit, err := checkList(r, "merchant", "buyer", "from", "to")
-	if err != nil {
+	limit, err := checkList(r, "merchant", "buyer", "routine", "from", "to")
+	if err := cmp.Or(err, checkOneOf(r, "routine", []string{"true", "false"})); err != nil {
 		return nil, err
 	}
-	q := listing.Query{Classes: []listing.Class{listing.Audited}, Merchant: s.merchantID(r.URL.Query().Get("merchant")), Buyer: r.URL.Query().Get("buyer")}
+	classes := map[string][]listing.Class{"": {listing.Audited, listing.Routine}, "true": {listing.Routine}, "false": {listing.Audited}}
+	q := listing.Query{Classes: classes[r.URL.Query().Get("routine")], Merchant: s.merchantID(r.URL.Query().Get("merchant")), Buyer: r.URL.Query().Get("buyer")}
 	items, next, err := s.page(r, q, q, limit)
 	return actionPage{actionsOf(items), next}, err
 }
 
 // actionsBetween is daily.Reporter.Actions.
 func (s *Service) actionsBetween(ctx context.Context, fromMS, beforeMS int64) (_ []*accounting.Action, more bool, _ error) {
-	q := listing.Query{Index: s.store.Listing, Classes: []listing.Class{listing.Audited}}
-	queries, err := s.Balances.Queries(q)
-	if err != nil {
-		return nil, false, err
+	var all []listing.Item
+	for _, class := range []listing.Class{listing.Audited, listing.Routine} {
+		q := listing.Query{Index: s.store.Listing, Classes: []listing.Class{class}}
+		queries, err := s.Balances.Queries(q)
+		if err != nil {
+			return nil, false, err
+		}
+		items, hasMore, err := listing.Page(ctx, append(queries, q), listing.Range{FromMS: fromMS, Below: listing.Position{AtMS: beforeMS}}, maxPage)
+		if err != nil {
+			return nil, false, err
+		}
+		all, more = append(all, items...), more || hasMore
 	}
-	items, more, err := listing.Page(ctx, append(queries, q), listing.Range{FromMS: fromMS, Below: listing.Position{AtMS: beforeMS}}, maxPage)
-	return actionsOf(items), more, err
+	slices.SortStableFunc(all, func(a, b listing.Item) int { return cmp.Compare(b.AtMS, a.AtMS) })
+	return actionsOf(all), more, nil
 }

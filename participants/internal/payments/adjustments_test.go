@@ -8,6 +8,9 @@ import (
 	"testing"
 	"time"
 
+	recon "github.com/lockstep-tx/lockstep/region/reconcile/dayend"
+
+	"github.com/lockstep-tx/lockstep/participants/internal/channel"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/gateway"
 )
 
@@ -126,4 +129,53 @@ func TestAnOlderFormatRefusesWhatItsProcessesWouldDrop(t *testing.T) {
 	f.private("POST /merchants/shop/hold", `{"held":true,"reason":"r"}`, 409, "--upgrade-format")
 	f.private("PATCH /settings", `{"require_reconciliation":true}`, 409, "--upgrade-format")
 	f.private("POST /v1/transfers", `{"from":"ann","to":"bob","transfer_no":"t","amount":1}`, 400, "--upgrade-format")
+}
+
+// statementOf makes the channel cheap list some order numbers, with 500 each.
+func (f *joinedFixture) statementOf(lines ...string) {
+	f.bill = func(name, _ string) (channel.File, error) {
+		if name != "cheap" {
+			return channel.File{}, channel.ErrEmptyDay
+		}
+		var text []byte
+		for _, order := range lines {
+			text = fmt.Appendf(text, "%s,500,%d,OK\n", order, time.Date(2026, 11, 20, 2, 0, 0, 0, time.UTC).Unix())
+		}
+		return channel.File{Name: "20261120.csv", Data: fmt.Appendf(text, "T,%d,%d\n", len(lines), 500*len(lines))}, nil
+	}
+}
+
+func TestASecondChargeIsRefundedAtItsOwnChannel(t *testing.T) {
+	f := newBusinessDay(t, map[string][]string{"cheap": {"1"}})
+	f.losing(map[string]loss{"cheap start": notSent})
+	f.want(pay, card("1", 500, ""), 200, "dear")
+	f.compareToday()
+	f.private(postAdjustment, ofCase("a", f.openCases("long 1", "state 1")["state 1"], `"amount":500`), 200, "")
+	f.want(on("1", "refunds"), `{"refund_no":"both","amount":501}`, 422, "refund_exceeds_payment")
+	for _, name := range []string{"cheap", "dear"} {
+		f.want(on("1", "refunds"), `{"refund_no":"`+name+`","amount":500}`, 200, "channel:"+name)
+		equal(t, "refunds at "+name, f.count(name+" refund"), 1)
+	}
+	f.booked(sums{"fees": 5, "merchant": -5})
+}
+
+func TestADifferenceIsNotAdjustedBesideAnotherPosting(t *testing.T) {
+	f, id := newBusinessDay(t, nil), gateway.PaymentID("shop", "1")
+	f.want(pay, card("1", 500, ""), 200, "paid")
+	f.want(on("1", "refunds"), `{"refund_no":"lost","amount":100}`, 200, "refunded")
+	f.statementOf(id+"p1", id+"p1")
+	f.compareToday()
+	cases := f.openCases("duplicate 1", "long 1")
+	f.private(postAdjustment, `{"adjustment_no":"a","payment":"`+id+`","amount":100,"reason":"r"}`, 200, "")
+	f.private(cases["long 1"], `{"action":"reverse","reason":"r"}`, 409, "has an adjustment")
+	f.private(postAdjustment, ofCase("b", cases["duplicate 1"], `"amount":500`), 200, "")
+	f.step()
+	f.statementOf("other", id+"p1", id+"p1")
+	f.compareToday()
+	f.private(postAdjustment, ofCase("c", f.openCases("duplicate 1", "long 1", "short")["duplicate 1"], `"amount":500`), 409, "already adjusted")
+
+	f.losing(map[string]loss{"cheap refund": responseLost})
+	f.want(on("1", "refunds"), `{"refund_no":"open","amount":50}`, 202, "processing")
+	_, err := f.gateway.PrepareAdjustment(t.Context(), id, "d", "cheap", -50, &recon.Finding{Channel: "cheap", Key: id + "p1/" + id + "r2"})
+	equal(t, fmt.Sprint("the case of an open refund gets ", err), strings.Contains(fmt.Sprint(err), "/resolve"), true)
 }

@@ -19,7 +19,7 @@ func (f *joinedFixture) dailyReport() (r daily.Report) {
 	_, openingErr := f.books.PostOpening(f.t.Context())
 	_, err := f.books.BookOnce(f.t.Context())
 	must(f.t, errors.Join(openingErr, err))
-	must(f.t, json.Unmarshal([]byte(f.private("GET /reports/"+today, "", 200, `"balanced":true`)), &r))
+	must(f.t, json.Unmarshal([]byte(f.private("GET /reports/"+today, "", 200, `"balanced":true,"checked":true`)), &r))
 	return r
 }
 
@@ -61,7 +61,11 @@ func TestTheDailyReportExplainsEveryCent(t *testing.T) {
 	equal(t, "the day in another region", later.Currencies, r.Currencies)
 	equal(t, "its actions", len(later.Actions), len(r.Actions))
 	f.alter("payments", `UPDATE shop_account SET state = replace(state, '"deposited":600', '"deposited":601')`)
-	f.private("GET /reports/"+today, "", 200, `"balanced":false,"faults":["the buyers' accounts differ from the books by`)
+	f.private("GET /reports/"+today, "", 200, `"balanced":false,"checked":true,"faults":["the buyers' accounts differ from the books by`)
+	f.reports.Pause = func() {
+		f.alter("payments", `UPDATE shop_account SET state = replace(state, '"deposited":601', '"deposited":602')`)
+	}
+	f.private("GET /reports/"+today, "", 200, `"checked":false,"unconfirmed":["the buyers'`)
 }
 
 func TestTheOpeningBalanceFollowsEarlierMoney(t *testing.T) {
@@ -103,6 +107,7 @@ func TestATransferMovesMoneyOnce(t *testing.T) {
 		transfer("ann", "f", 1, 400, "another buyer")
 	}
 	f.annHas(9699)
+	f.private("GET /audit?routine=true", "", 200, `"to":"bob"`)
 	f.private("GET /buyers/bob/history", "", 200, `"type":"transfer","amount":300`)
 	equal(t, "the buyers", f.dailyReport().Buyers[0], daily.Holding{Currency: "CNY", Accounts: 9999, Books: 9999})
 }

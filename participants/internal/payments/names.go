@@ -6,6 +6,7 @@ import (
 	"errors"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/core"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/problem"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/settings"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/store"
@@ -65,8 +66,11 @@ func (s *Service) ownName(ctx context.Context, name string) (own string, err err
 	return own, err
 }
 
-// refuseAlias is balance.Options.CheckName.
-func refuseAlias(name string) error {
+// refuseReservedName is balance.Options.CheckName.
+func refuseReservedName(name string) error {
+	if name == core.TransferMerchant {
+		return problem.Invalid("merchant", "the service uses the id %s itself", name)
+	}
 	if settings.IsAlias(name) {
 		return problem.Invalid("merchant", "%s is an alias for signed requests; GET /merchants/%[1]s has the merchant's own id in alias.balance_api", name)
 	}

@@ -100,7 +100,7 @@ func Open(ctx context.Context, c Config, openBalances func(balance.Options) (*ba
 	var err error
 	options := balance.Options{
 		Format: format.AuditedShop, CheckEveryPosting: c.CheckEveryPosting, SenderOf: problem.OperatorOf,
-		Screen: s.screen, Limit: s.limitBalancePayment, CheckClose: s.checkClose, CheckName: refuseAlias, CheckReserve: s.checkReserve,
+		Screen: s.screen, Limit: s.limitBalancePayment, CheckClose: s.checkClose, CheckName: refuseReservedName, CheckReserve: s.checkReserve,
 	}
 	if s.Balances, err = openBalances(options); err != nil {
 		return nil, err

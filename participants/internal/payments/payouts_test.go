@@ -1,6 +1,7 @@
 package payments
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -72,4 +73,17 @@ func TestAnEarlyComparisonCoversOnlyEarlierPayments(t *testing.T) {
 	f.want(pay, card("2", 500, ""), 200, "paid")
 	f.settleToday("", 409, "of channel cheap (1)")
 	f.private("POST /day-end", `{"day":"`+today+`","early":true}`, 200, `"settled":true`)
+}
+
+func TestFailedComparisonsStopNeitherAComparedPayoutNorTheCalendar(t *testing.T) {
+	f := newBusinessDay(t, map[string][]string{"cheap": {"1"}})
+	f.configure(`,"manual_day_end":true,"require_reconciliation":true`)
+	f.want(pay, card("1", 500, ""), 200, "paid")
+	must(t, f.tick(15*time.Hour))
+	f.bill = func(string, string) (channel.File, error) { return channel.File{}, errors.New("gone") }
+	f.private("POST /day-end", `{"day":"`+today+`"}`, 503, "gone")
+	f.private("POST /settlements", `{"cycle":"`+today+`"}`, 200, `"amount":495`)
+	must(t, f.tick(30*24*time.Hour))
+	must(t, f.tick(0))
+	f.private("GET /day-end/cases?day=2026-11-22", "", 200, "uncompared")
 }

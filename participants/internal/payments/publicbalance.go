@@ -3,7 +3,6 @@ package payments
 import (
 	"cmp"
 	"context"
-	"errors"
 	"net/http"
 	"time"
 
@@ -12,11 +11,10 @@ import (
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/core"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/gateway"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/problem"
-	"github.com/lockstep-tx/lockstep/participants/internal/payments/trail"
 	api "github.com/lockstep-tx/lockstep/participants/payment"
 )
 
-// This file lets a merchant query and refund its balance payments with signed requests. An operator's refund has the same form.
+// This file lets a merchant query and refund its balance payments with signed requests.
 
 // balanceView has the fields of PaymentView that apply to a balance payment.
 type balanceView struct {
@@ -64,62 +62,6 @@ func (s *Service) refundBalance(r *http.Request, from gateway.Caller) (any, erro
 		return nil, err
 	}
 	return s.refundToBalance(r.Context(), p.ID, p.Currency, in)
-}
-
-// refundAny serves an operator's refund of any method.
-func (s *Service) refundAny(r *http.Request) (answer any, _ error) {
-	in, decodeErr := jsonapi.Decode[struct {
-		RefundNo string `json:"refund_no"`
-		Amount   int64  `json:"amount"`
-		Reason   string `json:"reason"`
-	}](r.Body)
-	author, err := trail.AuthorOf(r, in.Reason, s.store.Clock())
-	if err := cmp.Or(decodeErr, err, problem.CheckText("refund_no", in.RefundNo, 1, 64)); err != nil {
-		return nil, err
-	}
-	ctx, request := r.Context(), gateway.RefundRequest{RefundNo: in.RefundNo, Amount: in.Amount}
-	record := accounting.Action{Type: trail.TypeRefund, Author: author, Payment: r.PathValue("id"), Number: in.RefundNo, Amount: in.Amount}
-	if err := s.describePayment(ctx, &record); err != nil {
-		return nil, err
-	}
-	failed := problem.Refused("failed", "", "the refund has failed")
-	refund := func() (err error) {
-		if gateway.PaymentAccount(record.Payment) != "" {
-			answer, err = s.gateway.PostOperatorRefund(r, request)
-		} else {
-			answer, err = s.refundToBalance(ctx, record.Payment, record.Currency, request)
-		}
-		if result, _ := answer.(jsonapi.WithStatus); result.Status == gateway.RefundStatus[gateway.Failed] {
-			return failed
-		}
-		return err
-	}
-	isAudited, err := s.isAudited(ctx)
-	if isAudited {
-		err = trail.Around(ctx, s.store, record.Merchant, record, refund)
-	} else if err == nil { // In the older formats, the refund of a balance payment does not wait for the arbiter.
-		err = refund()
-	}
-	if errors.Is(err, failed) { // The answer has the refund with its code.
-		return answer, nil
-	}
-	return answer, err
-}
-
-// describePayment completes a record from its payment.
-func (s *Service) describePayment(ctx context.Context, record *accounting.Action) error {
-	if gateway.PaymentAccount(record.Payment) != "" {
-		p, err := s.gateway.OwnPayment(ctx, "", record.Payment)
-		if err == nil {
-			record.Merchant, record.Buyer, record.Currency = p.Merchant, p.Request.TopUp, p.Request.Currency
-		}
-		return err
-	}
-	p, err := s.Balances.Get(ctx, record.Payment)
-	if err == nil {
-		record.Merchant, record.Buyer, record.Currency = s.merchantID(p.Merchant), p.Buyer, p.Currency
-	}
-	return err
 }
 
 func (s *Service) refundToBalance(ctx context.Context, id, currency string, in gateway.RefundRequest) (any, error) {

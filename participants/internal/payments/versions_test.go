@@ -51,14 +51,17 @@ func TestSavingWhatWasReadChangesNothing(t *testing.T) {
 	equal(t, "commits", len(f.commits), commits)
 }
 
-func TestAnErasedAliasIsRestored(t *testing.T) {
+func TestAnErasedAliasAndUnlistedRecordsAreRestored(t *testing.T) {
 	f, alias := newBusinessDay(t, nil), settings.MerchantID("tea.example")
 	f.addMerchant("tea.example", "")
 	_, err := store.Update(t.Context(), f.store, store.MerchantAccount(alias), func(m *settings.Merchant) error { m.Version, m.Alias = 2, nil; return nil })
 	must(t, err)
 	f.check("a payment meanwhile", serve(f.PublicHandler(), f.request(alias, pay, card("1", 500, ""))), 200, "paid")
+	f.private("GET /audit", "", 200, "settings.changed")
+	f.alter("gateway", "DELETE FROM gateway_listing WHERE class = 4")
 	_, err = (&upgrader{service: f.Service}).step(t.Context())
 	must(t, err)
+	f.private("GET /audit", "", 200, "settings.changed")
 	f.private("GET /merchants/tea.example/versions/3", "", 200, `"balance_api":"tea.example"`)
 	f.private(pay, strings.Replace(fromBalance("1", 500, ""), "shop", "tea.example", 1), 409, "duplicate_order")
 }

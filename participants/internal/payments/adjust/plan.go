@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/accounting"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/balance"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/core"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/gateway"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/problem"
@@ -97,7 +98,7 @@ func (s *Service) planCase(ctx context.Context, p *plan, in *request) (*recon.Fi
 }
 
 func (s *Service) planPayment(ctx context.Context, p *plan, in request, f *recon.Finding) error {
-	adjusted, err := s.Payments.PrepareAdjustment(ctx, in.Payment, p.record.ID, in.Amount, f)
+	adjusted, err := s.Payments.PrepareAdjustment(ctx, in.Payment, p.record.ID, in.Channel, in.Amount, f)
 	if err != nil {
 		return err
 	}
@@ -111,7 +112,19 @@ func (s *Service) planPayment(ctx context.Context, p *plan, in request, f *recon
 	p.record.Merchant, p.record.Buyer, p.record.Payment = adjusted.Merchant, adjusted.Buyer, in.Payment
 	p.record.Old["refundable"] = adjusted.RefundableBefore
 	p.record.New["refundable"] = adjusted.RefundableAfter
-	return nil
+	if adjusted.Buyer == "" {
+		return nil
+	}
+	buyer, err := s.Balances.Buyer(ctx, adjusted.Buyer)
+	if err == nil {
+		p.recordBalance(buyer)
+	}
+	return err
+}
+
+func (p *plan) recordBalance(buyer *balance.Buyer) {
+	p.record.Old["balance"] = buyer.Balance + buyer.Frozen
+	p.record.New["balance"] = buyer.Balance + buyer.Frozen + p.record.Amount
 }
 
 // planMerchant converts another currency at the current rate.
@@ -140,7 +153,6 @@ func (s *Service) planBuyer(ctx context.Context, p *plan, in request) error {
 	p.Adjustment = atPar(accounting.Buyers, buyer.Currency)
 	p.branches = s.Balances.StakeBranches(core.Stake{}, core.Stake{Buyer: buyer.ID, Currency: buyer.Currency, Credit: in.Amount, MayOverdraw: true})
 	p.record.Buyer = buyer.ID
-	p.record.Old["balance"] = buyer.Balance + buyer.Frozen
-	p.record.New["balance"] = buyer.Balance + buyer.Frozen + in.Amount
+	p.recordBalance(buyer)
 	return nil
 }

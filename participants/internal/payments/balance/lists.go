@@ -73,7 +73,8 @@ func itemsOf(id string, a core.Account) (items []listing.Item) {
 		if t.To != "" {
 			m.ID, m.Amount, m.Other = t.ID+"-in", -t.Amount, t.Buyer
 			moved(t.To, t.AtMS, m)
-		} else if t.Author != nil {
+		}
+		if t.Author != nil {
 			items = append(items, listing.ItemOf(id, actionOf(t)))
 		}
 	}
@@ -107,11 +108,15 @@ func itemsOf(id string, a core.Account) (items []listing.Item) {
 }
 
 func actionOf(t core.Transfer) accounting.Action {
-	return accounting.Action{
+	action := accounting.Action{
 		ID: t.ID, Type: "balance." + t.Type, Author: accounting.Author{By: t.Author.By, Reason: t.Author.Reason, At: timeOf(t.AtMS)},
 		Buyer: t.Buyer, Number: t.Number, Amount: t.Amount, Currency: t.Author.Currency,
 		Old: accounting.Values{"balance": t.Author.Before}, New: accounting.Values{"balance": t.Author.Before + t.Amount},
 	}
+	if t.To != "" {
+		action.New["to"] = t.To
+	}
+	return action
 }
 
 // Queries returns a query for each database that can have its items.

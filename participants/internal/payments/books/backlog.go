@@ -13,6 +13,8 @@ import (
 // Backlog describes the payments and refunds in this region's database that are in no batch yet.
 type Backlog struct {
 	Entries int
+	// IsPartial means that there may be more.
+	IsPartial bool
 	// OldestMS is the time of the oldest, or 0.
 	OldestMS int64
 	// Payments and Refunds are the amounts by currency.
@@ -29,7 +31,12 @@ func (s *Keeper) Backlog(ctx context.Context) (Backlog, error) {
 		return b, err
 	}
 	err = s.Outboxes(func(list Outbox) error {
-		items, err := s.unbooked(ctx, sinceMS, list)
+		page, err := list.Page(ctx, outbox.Item{}, bookingPage)
+		if err != nil {
+			return err
+		}
+		b.IsPartial = b.IsPartial || len(page) == bookingPage
+		items, err := s.withoutBooked(ctx, slices.DeleteFunc(page, func(item outbox.Item) bool { return item.AtMS < sinceMS }))
 		if err != nil || len(items) == 0 {
 			return err
 		}
@@ -61,19 +68,6 @@ func (b Backlog) add(isRefund bool, currency string, amount int64) {
 	} else {
 		b.Payments[currency] += amount
 	}
-}
-
-func (s *Keeper) unbooked(ctx context.Context, sinceMS int64, list Outbox) ([]outbox.Item, error) {
-	page, err := list.Page(ctx, outbox.Item{}, bookingPage)
-	if err != nil {
-		return nil, err
-	}
-	ids := make([]string, len(page))
-	for i, item := range page {
-		ids[i] = item.ID
-	}
-	booked, err := s.Store.Booked(ctx, ids)
-	return slices.DeleteFunc(page, func(item outbox.Item) bool { return booked[item.ID] != "" || item.AtMS < sinceMS }), err
 }
 
 func (s *Keeper) addChannelAmounts(ctx context.Context, b Backlog, items []outbox.Item) error {

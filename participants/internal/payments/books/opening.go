@@ -20,8 +20,8 @@ import (
 // so it hides no missing posting. It can change later: by an import, by adopting earlier income, or when a failed region returns an
 // old deposit. Each change is posted as another entry.
 
-// typeOpening is the type of those entries.
-const typeOpening = "books.opened"
+// TypeOpening is the type of those entries.
+const TypeOpening = "books.opened"
 
 // PostOpening brings the opening balance up to date. It does nothing unless this region is the home of the platform's book.
 func (s *Keeper) PostOpening(ctx context.Context) (isHome bool, _ error) {
@@ -81,11 +81,11 @@ func (s *Keeper) setOpening(ctx context.Context, currency string, due int64) err
 		return nil
 	}
 	record := accounting.Action{
-		ID: fmt.Sprint("opened-", d.ledger.batches+1), Type: typeOpening, Amount: due - posted, Currency: currency,
+		ID: fmt.Sprint("opened-", d.ledger.batches+1), Type: TypeOpening, Amount: due - posted, Currency: currency,
 		Author: accounting.Author{By: "upgrade", Reason: "buyers' money that was imported or is older than data format 6", At: s.Store.Clock()},
 		Old:    accounting.Values{"opening": posted}, New: accounting.Values{"opening": due},
 	}
-	m := messages.Message{AtMS: record.At.UnixMilli(), Earlier: true, Event: messages.Event{ID: record.ID, Type: typeOpening, Amount: record.Amount, Currency: currency}}
+	m := messages.Message{AtMS: record.At.UnixMilli(), Earlier: true, Event: messages.Event{ID: record.ID, Type: TypeOpening, Amount: record.Amount, Currency: currency}}
 	changes, err := d.batch(ctx, []entry{fundingEntry(m, accounting.Opening, record.Amount, record.Author)})
 	if err != nil {
 		return err

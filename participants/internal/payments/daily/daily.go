@@ -47,6 +47,9 @@ type Report struct {
 	Currencies []*Sheet `json:"currencies"`
 	// Balanced means that Faults is empty.
 	Balanced bool `json:"balanced"`
+	// Checked is false if the postings could not be compared with the accounts. Unconfirmed then has what differed.
+	Checked     bool     `json:"checked"`
+	Unconfirmed []string `json:"unconfirmed,omitempty"`
 	// Faults were the same in two readings. Notes say why the report may still change.
 	Faults []string  `json:"faults"`
 	Notes  []string  `json:"notes"`
@@ -106,11 +109,13 @@ func (s *Reporter) report(ctx context.Context, c *settings.Settings, day span) (
 	}
 	r.Day, r.Zone = c.Day(time.UnixMilli(day.fromMS)), c.Zone
 	r.Faults = slices.DeleteFunc(r.Faults, func(fault string) bool { return slices.Contains(unconfirmed, fault) })
+	r.Unconfirmed = append(r.Unconfirmed, unconfirmed...)
+	r.Checked = lag == nil && len(r.Unconfirmed) == 0
 	r.Balanced = len(r.Faults) == 0
 	r.noteIf(day.has(s.Store.Now().UnixMilli()), "the day has not ended")
 	r.noteIf(lag != nil, "this region may lack another's entries: %v", lag)
-	r.noteIf(len(unconfirmed) > 0, "payments in flight kept the books from being checked against the accounts")
-	r.noteIf(hasMore, "only the last %d actions are shown; GET /audit has all", len(r.Actions))
+	r.noteIf(len(r.Unconfirmed) > 0, "not checked, because payments in flight may explain that %s", strings.Join(r.Unconfirmed, ", and that "))
+	r.noteIf(hasMore, "only %d actions are shown; GET /audit has all", len(r.Actions))
 	return r, nil
 }
 
@@ -123,6 +128,7 @@ func (r *Report) noteIf(condition bool, format string, args ...any) {
 // read sums all postings, and compares them with the books' counters and the buyers' accounts.
 func (s *Reporter) read(ctx context.Context, day span) (*Report, error) {
 	all, posted, counted, refunding := sheets{}, accounting.Counters{}, accounting.Counters{}, map[string]int64{}
+	var precedesOpening bool
 	err := s.Store.Scan(ctx, "kind IN (?, ?, ?, ?)", []any{store.KindPayment, store.KindBatch, store.KindSettlement, store.KindBook}, func(id string, a store.Account) error {
 		if kind, _, _ := store.Split(id); kind == store.KindBook {
 			counted.Post(accounting.Counters(a.Counters).Legs())
@@ -132,6 +138,7 @@ func (s *Reporter) read(ctx context.Context, day span) (*Report, error) {
 		for _, e := range entries {
 			all.add(day, e)
 			posted.Post(e.Legs)
+			precedesOpening = precedesOpening || e.Type == books.TypeOpening && e.ReportedMS() >= day.beforeMS
 		}
 		return err
 	})
@@ -139,6 +146,7 @@ func (s *Reporter) read(ctx context.Context, day span) (*Report, error) {
 		return nil, fmt.Errorf("read the postings: %w", err)
 	}
 	r := &Report{Currencies: []*Sheet{}, Faults: []string{}, Notes: []string{}, Buyers: []Holding{}}
+	r.noteIf(precedesOpening, "an opening balance was posted after this day, so the buyers' total may lack earlier deposits")
 	for _, currency := range slices.Sorted(maps.Keys(all)) {
 		r.Currencies = append(r.Currencies, all[currency])
 		r.faultUnlessZero(all[currency].Closing.Difference, currency, "the money differs from what is owed and earned")
@@ -163,6 +171,10 @@ func (s *Reporter) compareBuyers(ctx context.Context, r *Report, day span, booke
 		return fmt.Errorf("read the buyers' accounts: %w", err)
 	}
 	r.noteIf(backlog.Entries > 0 && backlog.OldestMS < day.beforeMS, "some entries up to this day are not booked yet")
+	if backlog.IsPartial {
+		r.Unconfirmed = append(r.Unconfirmed, "more entries are unbooked than can be counted")
+		return nil
+	}
 	currencies := maps.Clone(balances)
 	maps.Copy(currencies, booked)
 	for _, currency := range slices.Sorted(maps.Keys(currencies)) {

@@ -106,7 +106,7 @@ var entryTypes = []string{
 	"payment.paid", "payment.booked", "payment.reversed", "refund.refunded", "refund.booked", "refund.reversed",
 	"top_up.paid", "top_up.booked", "top_up.reversed", "top_up.refund.refunded", "top_up.refund.booked", "top_up.refund.reversed",
 	"balance.opening", "balance.deposit", "balance.withdrawal", "balance.correction",
-	"adjustment.chargeback", "adjustment.correction", books.TypeSettled, "books.opened",
+	"adjustment.chargeback", "adjustment.correction", books.TypeSettled, books.TypeOpening,
 }
 
 // clockSlack is how much earlier than its posting a document may seem to be written.

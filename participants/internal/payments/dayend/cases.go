@@ -197,6 +197,22 @@ func (s *Closer) PrepareAdjustment(ctx context.Context, id, number string, autho
 	case c.Status == recon.StatusEnded && !strings.HasPrefix(c.Outcome, "closed:"):
 		return nil, none, problem.Conflict("wrong_state", "case", "the case has already ended: %s", c.Outcome)
 	}
-	c.end(author.By, fmt.Sprintf("adjusted: %s (adjustment %s)", author.Reason, number), author.At)
+	if err := s.checkNotMoved(ctx, c); err != nil {
+		return nil, none, err
+	}
+	c.end(author.By, fmt.Sprintf(adjustedPrefix+"%s (adjustment %s)", author.Reason, number), author.At)
 	return &c.Finding, s.Store.Write(account, stored, c), nil
+}
+
+const adjustedPrefix = "adjusted: "
+
+// checkNotMoved refuses a case that has appeared after an equal line was adjusted. A reissued statement may only have moved that line.
+func (s *Closer) checkNotMoved(ctx context.Context, c *dayCase) error {
+	others, err := s.listCases(ctx, c.Channel, c.Day, true, -1)
+	for _, f := range others {
+		if f.Class == c.Class && f.Key == c.Key && f.Raw == c.Raw && strings.HasPrefix(f.Outcome, adjustedPrefix) && f.EndedMS < c.FoundMS {
+			return problem.Conflict("wrong_state", "case", "case %s about an equal line was already adjusted; close this case, and if it is another difference, adjust without naming it", f.ID)
+		}
+	}
+	return err
 }

@@ -119,7 +119,10 @@ func (s *Closer) EndDueDay(ctx context.Context) (time.Duration, error) {
 	if c.ManualDayEnd {
 		request = nil
 	}
-	if _, err := s.endDay(ctx, c, day, done, request); err != nil {
+	report, err := s.endDay(ctx, c, day, done, request)
+	// Older releases compared nothing with manual_day_end, and old statements may be gone. The report and the cases keep the failure.
+	isGivenUp := c.ManualDayEnd && report != nil && len(report.Channels) > 0 && name < c.Day(s.Store.Now().AddDate(0, 0, -comparedAhead))
+	if err != nil && !isGivenUp {
 		return dayEndRetry, errors.Join(fmt.Errorf("%s: %w", name, err), s.compareAfter(ctx, c, day))
 	}
 	_, err = store.Update(ctx, s.Store, calendarAccount, func(last *calendar) error {
@@ -154,6 +157,12 @@ func (s *Closer) storeReport(ctx context.Context, report dayReport, failure erro
 	return store.Update(ctx, s.Store, store.SharedAccount(store.KindDay, report.Day), func(old *dayReport) error {
 		report.Settled = report.Settled || old.Settled
 		report.Warning = cmp.Or(report.Warning, old.Warning)
+		report.Channels = maps.Clone(report.Channels)
+		for name, earlier := range old.Channels { // A repeat that fails does not undo a comparison.
+			if now, isListed := report.Channels[name]; earlier.Error == "" && old.Early == report.Early && (!isListed || now.Error != "") {
+				report.Channels[name] = earlier
+			}
+		}
 		*old = report
 		return nil
 	})

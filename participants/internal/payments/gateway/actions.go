@@ -51,7 +51,8 @@ func (p *Payment) requestRefund(in RefundRequest, now time.Time) error {
 	if err := cmp.Or(problem.CheckText("refund_no", in.RefundNo, 1, 64), checkAmount(in.Amount)); err != nil {
 		return err
 	}
-	switch earlier, left := p.refundNumbered(in.RefundNo), p.refundable(); {
+	source, left := p.refundSource(in.Amount)
+	switch earlier := p.refundNumbered(in.RefundNo); {
 	case earlier != nil && earlier.RefundRequest != in:
 		return problem.Conflict("duplicate_refund", "refund_no", "the refund number was used with an amount of %d, in minor units of %s", earlier.Amount, p.Request.Currency)
 	case earlier != nil:
@@ -66,7 +67,7 @@ func (p *Payment) requestRefund(in RefundRequest, now time.Time) error {
 	case p.isFull():
 		return problem.Refused("too_many_refunds", "", "the payment's record has no room for another refund")
 	default:
-		p.Refunds = append(p.Refunds, &refund{RefundRequest: in, ID: p.ID + "r" + strconv.Itoa(len(p.Refunds)+1), State: Processing, Created: now})
+		p.Refunds = append(p.Refunds, &refund{RefundRequest: in, ID: p.ID + "r" + strconv.Itoa(len(p.Refunds)+1), State: Processing, Created: now, Attempt: source})
 	}
 	return nil
 }

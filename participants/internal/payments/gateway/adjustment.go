@@ -97,7 +97,7 @@ func (p *Payment) adjust(f *dayend.Finding, act resolution, now moment) (account
 		return nil, nil
 	case earlier != nil:
 		return wrong("the opposite correction was already made; end the case with POST /adjustments")
-	case p.isAdjusted(row):
+	case len(p.Adjusted) > 0: // It may be for the same difference.
 		return wrong("the payment has an adjustment; close the case, or end it with POST /adjustments")
 	case book && !row.ListedAsPaid(f):
 		return wrong("only an order or refund of ours that the statement lists as paid, with our amount, can be booked; POST /adjustments corrects any other")

@@ -72,9 +72,13 @@ func (s *Service) onAttempt(ctx context.Context, seen *Payment, edit func(*Payme
 
 type channelCall func(channel.Channel, context.Context, channel.Order) (channel.Result, error)
 
-// call makes one call to the channel of the collecting attempt.
+// call makes one call to the channel of the latest attempt.
 func (s *Service) call(ctx context.Context, c *settings.Settings, p *Payment, f channelCall) (channel.Result, error) {
-	name := p.collecting().Channel
+	return s.callAbout(ctx, c, p, p.last(), f)
+}
+
+func (s *Service) callAbout(ctx context.Context, c *settings.Settings, p *Payment, a *attempt, f channelCall) (channel.Result, error) {
+	name := a.Channel
 	adapter, known := s.Channels[name]
 	if !known {
 		return channel.Result{}, fmt.Errorf("channel %s is missing from this process's channels file", name)
@@ -83,13 +87,13 @@ func (s *Service) call(ctx context.Context, c *settings.Settings, p *Payment, f 
 	if err != nil {
 		return channel.Result{}, err
 	}
-	order := p.order()
+	order := p.order(a)
 	order.CardToken = token
 	ctx, cancel := context.WithTimeout(ctx, c.ChannelTimeout())
 	defer cancel()
 	result, err := f(adapter, ctx, order)
 	if err != nil {
-		return channel.Result{}, fmt.Errorf("channel %s, order %s: %w", name, p.last().OrderID, err)
+		return channel.Result{}, fmt.Errorf("channel %s, order %s: %w", name, a.OrderID, err)
 	}
 	return result, nil
 }

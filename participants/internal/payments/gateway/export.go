@@ -136,12 +136,12 @@ func (p *Payment) orderRows(channelName string) (rows []OrderRow) {
 		}
 	}
 	for _, r := range p.Refunds {
-		switch {
-		case p.collecting().Channel != channelName:
+		switch a := p.attemptNumbered(r.Attempt); {
+		case a.Channel != channelName:
 		case !r.AcceptedAt.IsZero() && r.State != Failed: // The statement lists it once, on the day of its acceptance.
-			add(p.collecting().OrderID, r.ID, r.Amount, Refunded, r.Created, r.AcceptedAt)
+			add(a.OrderID, r.ID, r.Amount, Refunded, r.Created, r.AcceptedAt)
 		default:
-			add(p.collecting().OrderID, r.ID, r.Amount, r.State, r.Created, r.RefundedAt)
+			add(a.OrderID, r.ID, r.Amount, r.State, r.Created, r.RefundedAt)
 		}
 	}
 	return rows

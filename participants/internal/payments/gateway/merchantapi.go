@@ -189,7 +189,8 @@ func (s *Service) PostRefund(r *http.Request, from Caller) (any, error) {
 }
 
 func (s *Service) requestRefund(ctx context.Context, p *Payment, in RefundRequest) error {
-	switch name := p.collecting().Channel; {
+	source, _ := p.refundSource(in.Amount)
+	switch name := p.attemptNumbered(source).Channel; {
 	case p.refundNumbered(in.RefundNo) != nil, !p.isCollected():
 	case s.Channels[name] == nil:
 		return problem.Unavailable("no refund was started, because channel %s is missing from this process's channels file", name)

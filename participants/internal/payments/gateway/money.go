@@ -1,6 +1,9 @@
 package gateway
 
-import "time"
+import (
+	"slices"
+	"time"
+)
 
 // This file derives what has happened to a payment's money. A stored outcome never changes, so corrections and adjustments are
 // added to it here.
@@ -40,6 +43,47 @@ func (p *Payment) kept() int64 {
 func (p *Payment) returned() int64 { return p.Request.Amount - p.kept() }
 
 func (p *Payment) refundable() int64 { return max(0, p.kept()-p.RefundTotal(Processing)) }
+
+// refundSource returns a new refund's Attempt, and the most that one refund can return. An adjustment may have found that another
+// attempt was collected too. A channel returns only its own order's money, so such a second charge is refunded first.
+func (p *Payment) refundSource(amount int64) (attempt string, most int64) {
+	own := p.refundable()
+	for _, a := range p.Attempts {
+		if a == p.collecting() {
+			continue
+		}
+		left := min(p.refundable(), p.leftOf(a))
+		if amount <= left {
+			return a.OrderID, left
+		}
+		own -= left
+		most = max(most, left)
+	}
+	return "", max(most, own)
+}
+
+// leftOf is for an attempt that is not the collecting one.
+func (p *Payment) leftOf(a *attempt) (left int64) {
+	for _, made := range p.Adjusted {
+		if made.Attempt == a.OrderID {
+			left += made.Amount
+		}
+	}
+	for _, r := range p.Refunds {
+		if r.Attempt == a.OrderID && r.State != Failed {
+			left -= r.Amount
+		}
+	}
+	return max(0, left)
+}
+
+// attemptNumbered returns the collecting attempt for "".
+func (p *Payment) attemptNumbered(orderID string) *attempt {
+	if i := slices.IndexFunc(p.Attempts, func(a *attempt) bool { return a.OrderID == orderID }); i >= 0 {
+		return p.Attempts[i]
+	}
+	return p.collecting()
+}
 
 // collecting returns the attempt that has the money, or else the latest.
 func (p *Payment) collecting() *attempt {

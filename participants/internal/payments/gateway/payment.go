@@ -135,6 +135,8 @@ type refund struct {
 	CheckAt  time.Time `json:"check_at,omitzero"`
 	// Refusal is a code that becomes final if the channel then knows no such refund.
 	Refusal string `json:"refusal,omitempty"`
+	// Attempt is the order that it returns, if that is not the collecting one. It requires the balances' data format 6.
+	Attempt string `json:"attempt,omitempty"`
 	// Review is like an attempt's.
 	Review string `json:"review,omitempty"`
 }
@@ -168,9 +170,9 @@ func (p *Payment) State() State {
 	return Processing
 }
 
-// order returns what the channel knows about the collecting attempt.
-func (p *Payment) order() channel.Order {
-	a, r := p.collecting(), p.Request
+// order returns what the channel knows about an attempt.
+func (p *Payment) order(a *attempt) channel.Order {
+	r := p.Request
 	return channel.Order{
 		ID: a.OrderID, Amount: r.Amount, Currency: r.Currency, Description: r.Description, OpenID: r.OpenID,
 		Created: a.Created, Expires: p.Expires, Reference: a.Reference, Approval: a.Approval,

@@ -46,7 +46,7 @@ func (s *Service) driveRefund(ctx context.Context, c *settings.Settings, p *Paym
 			return err
 		}
 	}
-	result, err := s.call(ctx, c, p, func(adapter channel.Channel, ctx context.Context, o channel.Order) (channel.Result, error) {
+	result, err := s.callAbout(ctx, c, p, p.attemptNumbered(seen.Attempt), func(adapter channel.Channel, ctx context.Context, o channel.Order) (channel.Result, error) {
 		return adapter.Refund(ctx, channel.Refund{Order: o, ID: seen.ID, Amount: seen.Amount, Created: seen.Created, Reference: seen.Reference, Code: seen.Refusal})
 	})
 	if err != nil {

@@ -135,7 +135,9 @@ func (p *Payment) refundAnswered(r *refund, result channel.Result, now moment) (
 	r.AcceptedAt = cmp.Or(r.AcceptedAt, result.Accepted)
 	switch result.State {
 	case channel.Refunded:
-		r.Legs, posting, err = p.sale().Refunded(now.day, p.returned(), r.Amount)
+		sale := p.sale()
+		sale.Channel = p.attemptNumbered(r.Attempt).Channel
+		r.Legs, posting, err = sale.Refunded(now.day, p.returned(), r.Amount)
 		r.State, r.RefundedAt = Refunded, cmp.Or(result.Time, now.Time).UTC()
 	case channel.Declined:
 		r.State, r.Code = Failed, result.Code

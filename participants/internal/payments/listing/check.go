@@ -209,6 +209,20 @@ func (x *Index) follow(ctx context.Context) error {
 	return nil
 }
 
+// Repair checks some accounts without waiting for the walk.
+func (x *Index) Repair(ctx context.Context, accounts []string) error {
+	if x.denied != nil {
+		return nil // Open has reported it.
+	}
+	for page := range slices.Chunk(accounts, walkPage) {
+		if err := x.repair(ctx, page); err != nil {
+			return err
+		}
+		jobs.Progress(ctx)
+	}
+	return nil
+}
+
 // repair compares accounts and their rows in one snapshot. It changes a row only if that is still as it was seen,
 // because a concurrent write of the account has the newer one.
 func (x *Index) repair(ctx context.Context, accounts []string) error {

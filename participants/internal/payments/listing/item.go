@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/accounting"
@@ -31,7 +32,11 @@ type Item struct {
 
 // ItemOf returns the item of a record of the audit trail.
 func ItemOf(account string, a accounting.Action) Item {
-	return Item{Account: account, Name: "audit " + a.ID, AtMS: a.At.UnixMilli(), Class: Audited, Merchant: a.Merchant, Buyer: a.Buyer, Action: &a}
+	class := Audited
+	if subject, _, _ := strings.Cut(a.Type, "."); subject == "balance" || subject == "settlement" {
+		class = Routine
+	}
+	return Item{Account: account, Name: "audit " + a.ID, AtMS: a.At.UnixMilli(), Class: class, Merchant: a.Merchant, Buyer: a.Buyer, Action: &a}
 }
 
 // Payment is a payment of any method in a list.
@@ -85,8 +90,9 @@ const (
 	PaidAndMoved Class = 2
 	// Posted is a channel payment's Entry.
 	Posted Class = 3
-	// Audited is an Action.
+	// Audited is an Action. Routine is one that a busy platform has so often that it would hide the others.
 	Audited Class = 4
+	Routine Class = 5
 )
 
 // Methods and States are the values of a Payment. Their positions are stored, so append new ones.

@@ -376,6 +376,7 @@ paths:
       parameters:
         - {name: merchant, in: query, schema: {type: string}}
         - {name: buyer, in: query, schema: {type: string}}
+        - {name: routine, in: query, description: "Selects or omits settlements, deposits, withdrawals and transfers.", schema: {type: boolean}}
         - $ref: "#/components/parameters/From"
         - $ref: "#/components/parameters/To"
         - $ref: "#/components/parameters/Limit"
@@ -962,6 +963,8 @@ components:
         zone: {type: string}
         currencies: {type: array, items: {$ref: "#/components/schemas/Sheet"}}
         balanced: {type: boolean}
+        checked: {type: boolean, description: The postings could be compared with the accounts.}
+        unconfirmed: {type: array, items: {type: string}}
         faults: {type: array, items: {type: string}}
         notes: {type: array, items: {type: string}}
         buyers_now: {type: array, items: {$ref: "#/components/schemas/Holding"}}
