@@ -31,7 +31,7 @@ func (s *shop) await(ctx context.Context, done func(checkout.Books) bool) error 
 func (s *shop) awaitBooked(ctx context.Context) error {
 	began := time.Now()
 	err := s.await(ctx, func(b checkout.Books) bool {
-		return b.Complete() && b.Balances["buyers"]["CNY"] == -s.client.Sold()*checkout.Price
+		return b.Complete() && b.Spent() == s.client.Sold()*checkout.Price
 	})
 	if err == nil {
 		fmt.Printf("all booked %.1f s after the load\n", time.Since(began).Seconds())

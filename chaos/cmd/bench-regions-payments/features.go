@@ -38,12 +38,12 @@ type platform struct {
 	received   atomic.Int64
 }
 
-// ServeHTTP counts distinct messages.
+// ServeHTTP counts distinct messages about payments.
 func (p *platform) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	var message struct{ ID string }
+	var message struct{ ID, Type string }
 	if err := json.NewDecoder(r.Body).Decode(&message); err != nil {
 		http.Error(w, err.Error(), http.StatusBadRequest)
-	} else if _, repeated := p.events.LoadOrStore(message.ID, true); !repeated {
+	} else if _, repeated := p.events.LoadOrStore(message.ID, true); !repeated && message.Type == "payment.paid" {
 		p.received.Add(1)
 	}
 }
@@ -89,7 +89,7 @@ func (b *benchmark) compareFeatures(ctx context.Context, p *platform) error {
 		ended, featured := time.Now(), int64(windows["featured"].Count())
 		err = p.await(ctx, func(s checkout.Books) bool {
 			return s.Unbooked == 0 && s.Balances["fees"]["CNY"] == featured*checkout.Price/100 && p.received.Load() == featured && len(s.Faults) == 0 &&
-				s.Balances["buyers"]["CNY"] == -p.client.Sold()*checkout.Price
+				s.Spent() == p.client.Sold()*checkout.Price
 		})
 		if err != nil {
 			return fmt.Errorf("%s, with %d of %d messages: %w", kind, p.received.Load(), featured, err)
@@ -99,6 +99,22 @@ func (b *benchmark) compareFeatures(ctx context.Context, p *platform) error {
 	plain := windows["plain"].PerSecond()
 	b.targets.AtLeast("balance payments with a fee, five risk rules and a subscriber, against none", "%.2f", windows["featured"].PerSecond()/plain, 0.7)
 	b.targets.AtLeast("card payments against balance payments", "%.2f", windows["card"].PerSecond()/plain, 0.3)
+	return p.checkReports(ctx, int64(windows["featured"].Count())*checkout.Price/100)
+}
+
+// checkReports compares each region's daily report with the answers. Everything must be booked.
+func (p *platform) checkReports(ctx context.Context, fees int64) error {
+	want := p.client.Totals()
+	want.Fees = fees
+	want.Channels = p.merchants.paid.Load() * checkout.Price
+	want.Merchants += want.Channels - fees
+	for _, base := range participantURLs(p.Deployment) {
+		if err := checkout.CheckReport(ctx, p.http, base, time.Now().UTC().Format(time.DateOnly), want); errors.Is(err, checkout.ErrNoReport) {
+			fmt.Println("not checked:", err)
+		} else if err != nil {
+			return err
+		}
+	}
 	return nil
 }
 

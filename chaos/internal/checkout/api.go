@@ -91,3 +91,8 @@ func ReadBooks(ctx context.Context, client bench.HTTP, base string) (b Books, _ 
 func (b Books) Complete() bool {
 	return b.Unbooked == 0 && b.Messages["pending"] == 0 && len(b.Faults) == 0
 }
+
+// Spent returns the booked balance payments in CNY, less refunds and top-ups. It leaves out deposits, which older releases do not post.
+func (b Books) Spent() int64 {
+	return -(b.Balances["buyers"]["CNY"] + b.Balances["bank"]["CNY"] + b.Balances["opening"]["CNY"])
+}

@@ -100,6 +100,9 @@ func (r *run) addBooks(ctx context.Context, region int, all map[string]int64) er
 	}
 	for _, value := range r.messages.Range {
 		m := value.(paymentMessage)
+		if m.Merchant == "" { // The daily report covers openings, deposits and withdrawals.
+			continue
+		}
 		name := announced + m.Merchant
 		if m.TopUp != "" {
 			name = toppedUp + m.TopUp

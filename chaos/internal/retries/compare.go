@@ -60,6 +60,9 @@ func (p *player) compare(ctx context.Context) (money check.Result, _ error) {
 	if untrue != nil {
 		return money, untrue
 	}
+	if err := p.awaitReports(ctx, totalsOf(p.opening, p.orders)); err != nil {
+		return money, err
+	}
 	if err := p.await(ctx, "every transaction finishes", func() error { return p.finished(ctx) }); err != nil {
 		return money, err
 	}

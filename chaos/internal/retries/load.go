@@ -83,9 +83,35 @@ func (p *player) startClients(ctx context.Context) (stop func()) {
 		each = append(each, p.openBuyers)
 	} else if p.allRequests {
 		each = append(each, p.slowClients()...)
+	} else {
+		each = append(each, p.depositAndWithdraw)
 	}
 	return startAll(ctx, each)
 }
+
+// depositAndWithdraw is a client of a load that otherwise only pays and refunds. Its requests need the arbiter,
+// so they do not count for that load's availability.
+func (p *player) depositAndWithdraw(ctx context.Context) {
+	random, buyers := rand.New(rand.NewPCG(p.Seed, 0)), p.accounts()
+	for n := 0; ; n++ {
+		buyer := buyers[random.IntN(len(buyers))]
+		o := p.addOrder([]protocol{deposit, withdrawal}[n%2], buyer, buyer, 1+random.Int64N(299))
+		for isAnswered := false; !isAnswered; {
+			if bench.Sleep(ctx, tick) != nil {
+				return
+			}
+			p.sending.RLock()
+			_, err := p.attempt(ctx, p.stage, o, p.nextRegion(o), o.send)
+			p.sending.RUnlock()
+			isAnswered = err == nil
+		}
+		if slices.ContainsFunc(o.Answers, isCommit) {
+			p.count(countOf(o.protocol))
+		}
+	}
+}
+
+func (p *player) nextRegion(o *order) int { return (int(o.amount) + len(o.Answers)) % len(p.shops) }
 
 // startAll runs functions concurrently. stop cancels their context and waits for them.
 func startAll(ctx context.Context, functions []func(context.Context)) (stop func()) {
@@ -106,7 +132,7 @@ func (p *player) sendOnce(ctx context.Context, o *order) history.Value {
 	defer p.sending.RUnlock()
 	p.inFlight.Add(1)
 	defer p.inFlight.Add(-1)
-	value, err := p.attempt(ctx, p.stage, o, (int(o.amount)+len(o.Answers))%len(p.shops), o.send)
+	value, err := p.attempt(ctx, p.stage, o, p.nextRegion(o), o.send)
 	if o.amount != slowAmount {
 		p.count(Attempts)
 		if err != nil {
@@ -191,6 +217,7 @@ func (p *player) newReturn(kind protocol, paid *order, amount int64) *order {
 	o := p.newOrder(kind, paid.from, paid.to, amount)
 	o.paymentID, o.reverses = paid.paymentID, paid.number()
 	paid.returned += amount
+	paid.hasReversal = paid.hasReversal || kind.name == reversal.name
 	return o
 }
 

@@ -38,6 +38,8 @@ type order struct {
 	refunded  bool
 	// returned is the part of a payment for which its client has asked back.
 	returned int64
+	// hasReversal means that the client has asked to reverse this payment, after its commit.
+	hasReversal bool
 	// reverses is the order number of a reversal's payment.
 	reverses string
 	// earlierOrders is the number of orders at the time of a payout's first answer.

@@ -130,6 +130,9 @@ func (r *run) depositOrder(ctx context.Context, o *order, region int) (history.V
 
 func (r *run) postToShop(ctx context.Context, o *order, url string, body any) (history.Value, error) {
 	response, err := r.http.Call(ctx, url, http.Header{"Idempotency-Key": {o.number()}, "Prefer": {"wait=2"}}, body)
+	if o.hasReversal && err == nil && response.Status == http.StatusConflict && strings.Contains(string(response.Body), "/problems/reversed") {
+		return history.Committed, nil // The reversal's own effects return the money.
+	}
 	value, err := checkout.Outcome(response, err)
 	if response.Status == http.StatusOK && err == nil && o.paymentID == "" {
 		err = json.Unmarshal(response.Body, &struct{ ID *string }{&o.paymentID})

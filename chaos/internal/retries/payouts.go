@@ -151,6 +151,12 @@ func (p *player) payOut(ctx context.Context) error {
 			return &Violation{expected, wrong}
 		}
 	}
+	totals, paidInAll := totalsOf(p.opening, p.orders), sumOf(due, "")
+	totals.Merchants -= paidInAll + totals.Payouts // due includes the earlier payouts.
+	totals.Payouts = -paidInAll
+	if err := p.awaitReports(ctx, totals); err != nil {
+		return err
+	}
 	p.outcome.Compared += "; so do the payouts"
 	return nil
 }

@@ -233,16 +233,16 @@ func (p *player) scenario(ctx context.Context, f Fault) error {
 	if err != nil {
 		return err
 	}
-	p.outcome.Compared = fmt.Sprintf("%s, %d batches; balances, books and messages match the answers, and the %d regions are equal; %s",
+	p.outcome.Compared = fmt.Sprintf("%s, %d batches; the daily report, balances, books and messages match the answers, and the %d regions are equal; %s",
 		p.committed(), p.batches()-batches, len(p.shops), watched)
 	return p.await(ctx, "the background scanner finishes a scan", func() error { return p.scannedSince(ctx, began) })
 }
 
 // committed describes the requests that the current scenario's load has committed.
 func (p *player) committed() string {
-	names := []string{paid, refunded}
+	names := []string{paid, refunded, countOf(deposit), countOf(withdrawal)}
 	if p.allRequests {
-		names = append(names, countOf(reversal), countOf(deposit), countOf(topUp), countOf(withdrawal), countOf(bill), countOf(cardSale), countOf(payout))
+		names = append(names, countOf(reversal), countOf(topUp), countOf(bill), countOf(cardSale), countOf(payout))
 	}
 	if p.survives {
 		names = append(names, countOf(accountOpening))
@@ -273,6 +273,13 @@ func (p *player) underLoad(ctx context.Context, f Fault, batches int) error {
 			"%d refunds, %d batches, %d in flight", p.counted(refunded), p.batches()-batches, p.outcome.InFlight)
 	}); err != nil {
 		return err
+	}
+	if p.rate == 0 && !p.allRequests {
+		if err := p.await(ctx, "the load has deposits and withdrawals", func() error {
+			return need(p.counted(countOf(deposit)) > 0 && p.counted(countOf(withdrawal)) > 0, "it has %s", p.committed())
+		}); err != nil {
+			return err
+		}
 	}
 	if f.Kind == drift {
 		return p.driftUnderLoad(ctx, f.Region)

@@ -83,7 +83,7 @@ type Schedule struct {
 	MaxUnreplicatedAge string `json:"max_unreplicated_age,omitempty"`
 	// KeepFinished is the coordinators' --keep-finished.
 	KeepFinished string `json:"keep_finished,omitempty"`
-	// AllRequests adds deposits, top-ups, reversals and payouts to the load, and lets some first attempts time out.
+	// AllRequests adds top-ups, reversals and payouts to the load, and lets some first attempts time out.
 	AllRequests bool `json:"all_requests,omitempty"`
 	// ArbiterBudgetMib is the coordinators' --arbiter-budget-mib.
 	ArbiterBudgetMib int `json:"arbiter_budget_mib,omitempty"`
