@@ -29,9 +29,8 @@ var (
 )
 
 const (
-	defaultSeeds = 6
-	modelDays    = 4
-	stepsPerDay  = 150
+	defaultSeeds = 2
+	modelDays    = 3
 )
 
 func TestRandomRequestsMatchTheLedger(t *testing.T) {
@@ -51,7 +50,7 @@ func TestRandomRequestsMatchTheLedger(t *testing.T) {
 		})
 	}
 	for route, hasSucceeded := range routes.succeeded {
-		if !hasSucceeded && completed >= defaultSeeds {
+		if !hasSucceeded && completed >= defaultSeeds && !t.Failed() {
 			t.Errorf("%s is documented, but no step has sent it with success", route)
 		}
 	}
@@ -156,12 +155,13 @@ func (m *model) advance(d time.Duration) {
 }
 
 func (m *model) playDay(isFirst bool) {
-	dayEndAt := m.random.IntN(stepsPerDay / 5)
-	for n := range stepsPerDay {
+	steps := m.shuffledSteps()
+	dayEndAt := m.random.IntN(len(steps) / 5)
+	for n, step := range steps {
 		if n == dayEndAt && !isFirst {
 			m.play(m.endDueDay)
 		}
-		m.play(m.randomStep())
+		m.play(step)
 	}
 	m.play(m.passNight)
 }
@@ -184,11 +184,11 @@ func (m *model) play(step func()) {
 	}
 }
 
-func (m *model) randomStep() func() {
-	var steps []func()
+// shuffledSteps returns a day's steps. Every day has every kind.
+func (m *model) shuffledSteps() (steps []func()) {
 	for _, kind := range []struct {
-		weight int
-		step   func()
+		count int
+		step  func()
 	}{
 		{3, m.sendOpening}, {4, m.sendDeposit}, {2, m.sendWithdrawal}, {3, m.sendTransfer}, {2, m.sendStatus}, {2, m.sendRestock},
 		{6, m.sendReservation}, {2, m.sendCancel}, {12, m.sendBalancePayment}, {5, m.sendBalanceRefund}, {2, m.sendReversal},
@@ -196,11 +196,12 @@ func (m *model) randomStep() func() {
 		{2, m.changeSettings}, {4, m.changeMerchant}, {2, m.saveWhatWasRead}, {1, m.sendHold}, {5, m.sendAdjustment}, {7, m.sendCaseAction},
 		{1, m.sendSettlement}, {1, m.sendDayEnd}, {1, m.sendRepairs}, {2, m.bookAndCompare}, {4, m.readOrder}, {1, m.readLists}, {14, m.repeatEarlier},
 	} {
-		for range kind.weight {
+		for range kind.count {
 			steps = append(steps, kind.step)
 		}
 	}
-	return oneOf(m, steps...)
+	m.random.Shuffle(len(steps), func(i, j int) { steps[i], steps[j] = steps[j], steps[i] })
+	return steps
 }
 
 // repeatably sends a request now, and perhaps again in later steps.

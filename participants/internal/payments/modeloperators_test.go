@@ -119,6 +119,9 @@ func (m *model) sendCaseAction() {
 	m.repeatably(func() {
 		m.private("POST "+path, jsonBody{"action": action, "reason": "ticket"}, m.endCase(line, action))
 	})
+	if m.oneIn(2) {
+		m.refundPartOf(line.payment)
+	}
 }
 
 // resolveLostRefund loses the channel's answer to a refund, which an operator then decides.
@@ -188,7 +191,7 @@ func (m *model) endDueDay() {
 
 // passNight lets the open channel payments expire. It books nothing.
 func (m *model) passNight() {
-	m.advance(24*time.Hour - stepsPerDay*time.Second) // Some of the reservations expire during the next day.
+	m.advance(24*time.Hour - 3*time.Minute) // Some of the reservations expire during the next day.
 	m.note("it is %s", m.today())
 	m.f.after(0)
 	for _, o := range m.orders {

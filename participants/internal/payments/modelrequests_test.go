@@ -224,10 +224,12 @@ func (m *model) sendClose() {
 }
 
 func (m *model) sendChannelRefund() {
-	p := m.paymentWith((*ledgerPayment).isCollected)
-	if p == nil {
-		return
+	if p := m.paymentWith((*ledgerPayment).isCollected); p != nil {
+		m.refundPartOf(p)
 	}
+}
+
+func (m *model) refundPartOf(p *ledgerPayment) {
 	number, amount, path := m.someNumber(), m.partOf(p.kept), "/payments/"+p.id()+"/refunds"
 	body := jsonBody{"refund_no": number, "amount": amount}
 	if other := oneOf(m, m.merchants...); other != p.order.merchant {
