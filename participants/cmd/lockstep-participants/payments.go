@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/internal/encryption"
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/branch"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments"
@@ -28,6 +29,7 @@ type paymentsCmd struct {
 	Channels      string   `help:"File with the channel accounts and their keys." placeholder:"FILE"`
 	Mappings      string   `help:"Directory with each channel's statement mapping, recon-NAME.yaml. Defaults to the directory of --channels." placeholder:"DIR"`
 	SigningKey    string   `help:"Ed25519 private key in PEM that signs messages and notifications. Use the same key in every region." placeholder:"FILE"`
+	Keyset        string   `help:"Keyset that encrypts card tokens; see lockstep keyset create. Use the same one in every region." placeholder:"FILE"`
 	RegionsFile   string   `help:"The regions file. Messages to subscribers' topics go to the Kafka that it lists for --region." placeholder:"FILE"`
 	CreateTopics  bool     `help:"Create a subscriber's missing topic with the brokers' defaults. Without it, only the embedded broker gets one, with one partition."`
 	Region        string   `help:"This region's name. With the embedded coordinator, it defaults to east." placeholder:"NAME"`
@@ -51,6 +53,7 @@ type paymentsCmd struct {
 	Embedded embeddedFlags    `embed:"" group:"Without --coordinator"`
 	Public   publicFlags      `embed:""`
 	Listener listenerFlags    `embed:""`
+	Rights   rightsFlags      `embed:""`
 	Upstream coordinatorFlags `embed:""`
 	Copy     copyFlags        `embed:""`
 
@@ -95,6 +98,7 @@ func (c *paymentsCmd) Validate() error {
 	return cmp.Or(
 		checkName("--participant", c.Participant), checkName("--gateway-participant", c.GatewayParticipant), c.Public.validate(c.PublicListen),
 		c.Listener.validate(c.Listen), c.Listener.validate(cmp.Or(c.GatewayListen, c.Listen)), c.Upstream.validate(c.Coordinator, c.Clean), c.Copy.validate(),
+		c.Rights.validate(&c.Listener),
 	)
 }
 
@@ -117,7 +121,7 @@ func (c *paymentsCmd) Run(ctx context.Context, log *slog.Logger) (err error) {
 	c.Listener.CoordinatorTries = c.Listener.Cert != ""
 	c.Listener.openReadiness = true
 	c.Listener.monitors = c.Monitors
-	if err := errors.Join(c.Listener.load(log), c.Upstream.load(log)); err != nil {
+	if err := errors.Join(c.Rights.load(&c.Listener, log), c.Upstream.load(log)); err != nil {
 		return err
 	}
 	set := &assembly{upstream: &c.Upstream, clean: c.Clean, connections: c.DBConnections / 2, log: log}
@@ -159,6 +163,11 @@ func (c *paymentsCmd) readFiles(set *assembly) (payments.Config, error) {
 	config, err := set.gatewayConfig(c.GatewayParticipant, c.Channels, c.SigningKey)
 	if err != nil {
 		return config, err
+	}
+	if c.Keyset != "" {
+		if config.Keyset, err = encryption.Open(c.Keyset, false, set.log); err != nil {
+			return config, fmt.Errorf("--keyset: %w", err)
+		}
 	}
 	config.Mappings = map[string]*channelfile.Mapping{}
 	for _, name := range slices.Sorted(maps.Keys(config.Channels)) {
