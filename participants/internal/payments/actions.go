@@ -10,6 +10,7 @@ import (
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/adjust"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/gateway"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/listing"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/settings"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/store"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/trail"
 )
@@ -32,12 +33,15 @@ type actionPage struct {
 	Next    string               `json:"next,omitempty"`
 }
 
-func actionsOf(items []listing.Item) []*accounting.Action {
+func (s *Service) actionsOf(ctx context.Context, items []listing.Item) (_ []*accounting.Action, err error) {
 	actions := make([]*accounting.Action, len(items))
 	for i, item := range items {
 		actions[i] = item.Action
+		if settings.IsAlias(item.Merchant) && err == nil {
+			actions[i].MerchantName, err = s.ownName(ctx, item.Merchant)
+		}
 	}
-	return actions
+	return actions, err
 }
 
 // getAudit serves GET /audit.
@@ -49,7 +53,11 @@ func (s *Service) getAudit(r *http.Request) (any, error) {
 	classes := map[string][]listing.Class{"": {listing.Audited, listing.Routine}, "true": {listing.Routine}, "false": {listing.Audited}}
 	q := listing.Query{Classes: classes[r.URL.Query().Get("routine")], Merchant: s.merchantID(r.URL.Query().Get("merchant")), Buyer: r.URL.Query().Get("buyer")}
 	items, next, err := s.page(r, q, q, limit)
-	return actionPage{actionsOf(items), next}, err
+	if err != nil {
+		return nil, err
+	}
+	actions, err := s.actionsOf(r.Context(), items)
+	return actionPage{actions, next}, err
 }
 
 // actionsBetween is daily.Reporter.Actions.
@@ -68,5 +76,6 @@ func (s *Service) actionsBetween(ctx context.Context, fromMS, beforeMS int64) (_
 		all, more = append(all, items...), more || hasMore
 	}
 	slices.SortStableFunc(all, func(a, b listing.Item) int { return cmp.Compare(b.AtMS, a.AtMS) })
-	return actionsOf(all), more, nil
+	actions, err := s.actionsOf(ctx, all)
+	return actions, more, err
 }

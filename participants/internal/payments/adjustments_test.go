@@ -62,6 +62,9 @@ func TestEveryCaseCanBeCorrectedOnce(t *testing.T) {
 	f.compareToday()
 	cases := f.openCases("amount less", "long unlisted", "short")
 	f.private(postAdjustment, ofCase("a", cases["amount less"], `"merchant":"shop","amount":-8500`), 400, "is about payment")
+	f.private(postAdjustment, ofCase("a", cases["amount less"], `"amount":8500`), 422, "difference is -8500")
+	f.private(postAdjustment, ofCase("a", cases["amount less"], `"amount":-8500,"fee":-91`), 422, "90 of the payment's fee")
+	f.private("GET /reports/"+today, "", 200, "statements: 3;")
 	for range 2 {
 		f.private(postAdjustment, ofCase("a", cases["amount less"], `"amount":-8500,"fee":-85`), 200, `"refundable":500`)
 		f.private(postAdjustment, ofCase("b", cases["short"], `"merchant":"shop","amount":500,"fee":5`), 200, "")
@@ -176,6 +179,6 @@ func TestADifferenceIsNotAdjustedBesideAnotherPosting(t *testing.T) {
 
 	f.losing(map[string]loss{"cheap refund": responseLost})
 	f.want(on("1", "refunds"), `{"refund_no":"open","amount":50}`, 202, "processing")
-	_, err := f.gateway.PrepareAdjustment(t.Context(), id, "d", "cheap", -50, &recon.Finding{Channel: "cheap", Key: id + "p1/" + id + "r2"})
+	_, err := f.gateway.PrepareAdjustment(t.Context(), id, "d", "cheap", -50, 0, &recon.Finding{Channel: "cheap", Key: id + "p1/" + id + "r2"})
 	equal(t, fmt.Sprint("the case of an open refund gets ", err), strings.Contains(fmt.Sprint(err), "/resolve"), true)
 }

@@ -22,7 +22,7 @@ func (r channelRequest) buys(o *ledgerOrder) bool {
 
 type ledgerPayment struct {
 	channelRequest
-	rate, fee int64
+	rate, fee, adjustedFee int64
 	// state is challenged, authorized, awaiting_payer, paid or failed. Corrections change isCharged instead.
 	state                             string
 	hasAttempt, isCharged, isAdjusted bool
@@ -182,9 +182,9 @@ func (l *ledger) endCase(line *statementLine, action string) verdict {
 	case line.ending != "":
 		return acceptedIf(action == line.ending)
 	case action == "close":
-	case action == "book" && line.recorded == 0 && (isRefund || !p.isAdjusted && p.canClaim()):
+	case action == "book" && line.recorded == 0 && !p.isAdjusted && (isRefund || p.canClaim()):
 		l.postLine(line, 1)
-	case action == "reverse" && line.listed == 0 && (isRefund || !p.isAdjusted && p.refunded == 0):
+	case action == "reverse" && line.listed == 0 && !p.isAdjusted && (isRefund || p.refunded == 0):
 		l.postLine(line, -1)
 	default:
 		return refused
@@ -208,6 +208,10 @@ func (r adjustmentRequest) isPossible() bool {
 	switch p := r.payment; {
 	case r.line != nil && r.line.ending != "" && r.line.ending != "close":
 		return false
+	case r.line != nil && r.amount != r.line.listed-r.line.recorded:
+		return false
+	case p != nil && r.fee+p.adjustedFee < 0 && (!p.isCharged || r.fee+p.adjustedFee+p.fee < 0):
+		return false
 	case p != nil:
 		return !p.isOpen() && p.hasAttempt && p.kept+p.refunded+r.amount >= 0 && (r.fee == 0 || p.topUp == nil)
 	case r.buyer != nil:
@@ -230,6 +234,7 @@ func (l *ledger) adjust(r adjustmentRequest) verdict {
 	switch {
 	case r.payment != nil:
 		r.payment.isAdjusted = true
+		r.payment.adjustedFee += r.fee
 		l.collect(r.payment, day, r.amount, r.fee)
 		return accepted
 	case r.merchant != nil:

@@ -148,7 +148,10 @@ func (s *Service) wire(ctx context.Context, index store.Index) (err error) {
 	if s.Balances != nil {
 		s.books.Comparisons = s.dayEnd.Comparisons
 		s.adjustments = &adjust.Service{Store: s.store, Settings: s.Settings, Books: s.books, Payments: s.gateway, Balances: s.Balances, Cases: s.dayEnd, Merchant: s.storedMerchant}
-		s.reports = &daily.Reporter{Store: s.store, Settings: s.Settings, Holdings: s.Balances.Holdings, Backlog: s.books.Backlog, Actions: s.actionsBetween, CheckStores: s.checkStores}
+		s.reports = &daily.Reporter{
+			Store: s.store, Settings: s.Settings, Holdings: s.Balances.Holdings, Backlog: s.books.Backlog,
+			Actions: s.actionsBetween, Unreconciled: s.dayEnd.Unreconciled, CheckStores: s.checkStores,
+		}
 	}
 	s.messages.Terms = s.gateway.Terms
 	s.messages.EditNotices = map[string]func(context.Context, string, func(messages.Notices) error) error{store.KindPayment: s.gateway.EditNotices, store.KindSettlement: s.books.EditNotices}

@@ -14,13 +14,14 @@ type Action struct {
 	ID   string `json:"id"`
 	Type string `json:"type"`
 	Author
-	// Merchant is the merchant's id in signed requests.
-	Merchant string `json:"merchant,omitempty"`
-	Buyer    string `json:"buyer,omitempty"`
-	Payment  string `json:"payment,omitempty"`
-	Number   string `json:"number,omitempty"`
-	Amount   int64  `json:"amount,omitempty"`
-	Currency string `json:"currency,omitempty"`
+	// Merchant is the merchant's id in signed requests. MerchantName is its own id if that differs; only lists have it.
+	Merchant     string `json:"merchant,omitempty"`
+	MerchantName string `json:"merchant_name,omitempty"`
+	Buyer        string `json:"buyer,omitempty"`
+	Payment      string `json:"payment,omitempty"`
+	Number       string `json:"number,omitempty"`
+	Amount       int64  `json:"amount,omitempty"`
+	Currency     string `json:"currency,omitempty"`
 	// Old and New have the values that the action has changed.
 	Old Values `json:"old,omitempty"`
 	New Values `json:"new,omitempty"`

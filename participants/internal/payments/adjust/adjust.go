@@ -7,6 +7,7 @@ package adjust
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"net/http"
 	"slices"
 
@@ -92,10 +93,10 @@ func (s *Service) Post(r *http.Request) (any, error) {
 // plan is an adjustment with everything that its transaction changes beside the book.
 type plan struct {
 	accounting.Adjustment
-	record       accounting.Action
-	day, orderNo string
-	changes      []store.Change
-	branches     []client.Branch
+	record                  accounting.Action
+	day, orderNo, channelNo string
+	changes                 []store.Change
+	branches                []client.Branch
 }
 
 func (s *Service) commit(ctx context.Context, in request, p *plan) (*adjustment, error) {
@@ -124,7 +125,7 @@ func (s *Service) commit(ctx context.Context, in request, p *plan) (*adjustment,
 		}
 		m.Merchant = merchant.BalanceID(made.Merchant)
 	}
-	batch, err := book.Post(ctx, m, posting, books.Manual{Author: made.Author, Legs: made.Legs, Line: line, Rate: p.Terms.Rate})
+	batch, err := book.Post(ctx, m, posting, books.Manual{Author: made.Author, Legs: made.Legs, Line: line, Rate: p.Terms.Rate, ChannelNo: fmt.Sprintf("%.200s", p.channelNo)})
 	if err != nil {
 		return nil, err
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/accounting"
@@ -13,6 +14,7 @@ import (
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/problem"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/settings"
 
+	"github.com/lockstep-tx/lockstep/region/reconcile/channelfile"
 	recon "github.com/lockstep-tx/lockstep/region/reconcile/dayend"
 )
 
@@ -59,6 +61,9 @@ func (s *Service) plan(ctx context.Context, in request, author accounting.Author
 	p.Amount = in.Amount
 	p.Fee = in.Fee
 	p.record.Currency = p.Currency
+	if in.Fee != 0 {
+		p.record.New["fee"] = in.Fee
+	}
 	return p, nil
 }
 
@@ -90,15 +95,41 @@ func (s *Service) planCase(ctx context.Context, p *plan, in *request) (*recon.Fi
 	default:
 		in.Payment = own.ID
 	}
+	if amount, currency := differenceOf(f); currency != "" && (amount != in.Amount || cmp.Or(in.Currency, currency) != currency) {
+		return nil, problem.Refused("case_amount", "amount", "the case's difference is %d minor units of %s; to post another amount, omit case and then close it", amount, currency)
+	}
 	in.Channel = f.Channel
+	p.channelNo = f.Key
 	p.day = min(p.day, day.Format(time.DateOnly)) // It is settled with its day, if that is still open.
 	p.changes = append(p.changes, change)
 	p.record.New["case"] = f.ID
 	return f, nil
 }
 
+// differenceOf returns the amount that makes the books agree with a case's statement. The currency is empty if the case does not say.
+func differenceOf(f *recon.Finding) (amount int64, currency string) {
+	if !slices.Contains([]recon.Class{recon.Short, recon.Long, recon.AmountDiffers, recon.StateDiffers}, f.Class) {
+		return 0, ""
+	}
+	for sign, row := range map[int64]*recon.Row{1: f.Theirs, -1: f.Ours} {
+		switch {
+		case row == nil:
+			continue
+		case row.State == channelfile.Open, cmp.Or(currency, row.Currency) != row.Currency:
+			return 0, ""
+		case row.State == channelfile.Failed:
+		case row.Outgoing:
+			amount -= sign * row.Amount
+		default:
+			amount += sign * row.Amount
+		}
+		currency = row.Currency
+	}
+	return amount, currency
+}
+
 func (s *Service) planPayment(ctx context.Context, p *plan, in request, f *recon.Finding) error {
-	adjusted, err := s.Payments.PrepareAdjustment(ctx, in.Payment, p.record.ID, in.Channel, in.Amount, f)
+	adjusted, err := s.Payments.PrepareAdjustment(ctx, in.Payment, p.record.ID, in.Channel, in.Amount, in.Fee, f)
 	if err != nil {
 		return err
 	}

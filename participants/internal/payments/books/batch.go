@@ -51,6 +51,7 @@ func (b Batch) Entries(createdMS int64) (all []accounting.Entry) {
 		switch manual := b.Manual[i]; {
 		case manual != nil:
 			e.Line, e.Legs, e.Author, e.Rate = manual.Line, manual.Legs, manual.Author, manual.Rate
+			e.ChannelNo = manual.ChannelNo
 		case m.Method == accounting.Balance:
 			e.Line, e.Legs = balancePosting(m)
 			e.Rate = "1"

@@ -20,6 +20,8 @@ type Manual struct {
 	// Line is empty unless the entry is on a merchant's statement.
 	Line accounting.Line `json:"line,omitzero"`
 	Rate string          `json:"rate,omitempty"`
+	// ChannelNo is the number in the statement of an adjustment's case.
+	ChannelNo string `json:"channel_no,omitempty"`
 }
 
 // fundingEntry moves an amount from an account to the buyers.

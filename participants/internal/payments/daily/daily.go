@@ -34,6 +34,8 @@ type Reporter struct {
 	Backlog  func(context.Context) (books.Backlog, error)
 	// Actions returns the newest records of the audit trail in a time.
 	Actions func(ctx context.Context, fromMS, beforeMS int64) (_ []*accounting.Action, more bool, _ error)
+	// Unreconciled is dayend.Closer.Unreconciled.
+	Unreconciled func(ctx context.Context, c *settings.Settings, day string) ([]string, error)
 	// CheckStores fails unless this region's databases are current.
 	CheckStores func(context.Context) error
 	// Pause is nil except in tests.
@@ -116,7 +118,9 @@ func (s *Reporter) report(ctx context.Context, c *settings.Settings, day span) (
 	r.noteIf(lag != nil, "this region may lack another's entries: %v", lag)
 	r.noteIf(len(r.Unconfirmed) > 0, "not checked, because payments in flight may explain that %s", strings.Join(r.Unconfirmed, ", and that "))
 	r.noteIf(hasMore, "only %d actions are shown; GET /audit has all", len(r.Actions))
-	return r, nil
+	open, err := s.Unreconciled(ctx, c, r.Day)
+	r.Notes = append(r.Notes, open...)
+	return r, err
 }
 
 func (r *Report) noteIf(condition bool, format string, args ...any) {

@@ -22,8 +22,18 @@ import (
 var pageText string
 
 var page = template.Must(template.New("report").Funcs(template.FuncMap{
-	"money": channelfile.Money, "json": func(v any) string { return string(store.Encode(v)) },
+	"money": channelfile.Money, "json": briefly,
 }).Parse(pageText))
+
+// briefly cuts off a long value, such as a key. The JSON report has all of it.
+func briefly(v any) string {
+	const most = 80
+	text := []rune(string(store.Encode(v)))
+	if len(text) > most {
+		return string(text[:most]) + "…"
+	}
+	return string(text)
+}
 
 const csvType = "text/csv; charset=utf-8"
 

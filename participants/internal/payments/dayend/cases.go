@@ -195,7 +195,7 @@ func (s *Closer) PrepareAdjustment(ctx context.Context, id, number string, autho
 	case c.Class == recon.Uncompared:
 		return nil, none, problem.Conflict("wrong_state", "case", "the case is about a whole statement; supply that, or close the case")
 	case c.Status == recon.StatusEnded && !strings.HasPrefix(c.Outcome, "closed:"):
-		return nil, none, problem.Conflict("wrong_state", "case", "the case has already ended: %s", c.Outcome)
+		return nil, none, problem.Conflict("wrong_state", "case", "the case has already ended (%s); a further adjustment must omit it", c.Outcome)
 	}
 	if err := s.checkNotMoved(ctx, c); err != nil {
 		return nil, none, err

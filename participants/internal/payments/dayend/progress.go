@@ -1,10 +1,16 @@
 package dayend
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/settings"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/store"
 )
 
@@ -38,4 +44,25 @@ func (s *Closer) Progress(ctx context.Context) (p Progress, _ error) {
 		p.DaysOverdue++
 	}
 	return p, err
+}
+
+// Unreconciled describes why a day's postings may differ from the channels' statements. It reads this region's database.
+func (s *Closer) Unreconciled(ctx context.Context, c *settings.Settings, day string) (notes []string, _ error) {
+	stored, _, readErr := s.Store.Local(ctx, store.SharedAccount(store.KindDay, day))
+	report, decodeErr := store.Decode[dayReport](stored)
+	open, err := s.listCases(ctx, "", day, false, -1)
+	if err := cmp.Or(readErr, decodeErr, err); err != nil {
+		return nil, fmt.Errorf("read the comparison of %s: %w", day, err)
+	}
+	uncompared := slices.DeleteFunc(slices.Sorted(maps.Keys(c.Channels)), func(name string) bool {
+		result, isListed := report.Channels[name]
+		return isListed && result.Error == ""
+	})
+	if len(uncompared) > 0 {
+		notes = append(notes, "no statement of this day was compared for "+strings.Join(uncompared, ", "))
+	}
+	if len(open) > 0 {
+		notes = append(notes, fmt.Sprintf("open differences with the channels' statements: %d; see GET /day-end/cases?day=%s", len(open), day))
+	}
+	return notes, nil
 }

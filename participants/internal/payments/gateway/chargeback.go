@@ -18,6 +18,7 @@ import (
 type adjustedAmount struct {
 	ID     string `json:"id"`
 	Amount int64  `json:"amount"`
+	Fee    int64  `json:"fee,omitempty"`
 	// Attempt is the order's number at the channel.
 	Attempt string `json:"attempt"`
 }
@@ -33,7 +34,7 @@ type Adjusted struct {
 
 // PrepareAdjustment commits nothing. f is the case that the adjustment ends, or nil.
 // The change replaces the version that was checked, so a concurrent refund or correction either precedes it or sees it.
-func (s *Service) PrepareAdjustment(ctx context.Context, paymentID, id, channelName string, amount int64, f *dayend.Finding) (*Adjusted, error) {
+func (s *Service) PrepareAdjustment(ctx context.Context, paymentID, id, channelName string, amount, fee int64, f *dayend.Finding) (*Adjusted, error) {
 	account := PaymentAccount(paymentID)
 	if account == "" {
 		return nil, problem.Invalid("payment", "it must be the id of a channel payment; refund a balance payment, or adjust its merchant")
@@ -42,7 +43,7 @@ func (s *Service) PrepareAdjustment(ctx context.Context, paymentID, id, channelN
 	if err != nil || p == nil {
 		return nil, cmp.Or(err, problem.NotFound("payment", paymentID))
 	}
-	made := adjustedAmount{ID: id, Amount: amount, Attempt: p.collecting().OrderID}
+	made := adjustedAmount{ID: id, Amount: amount, Fee: fee, Attempt: p.collecting().OrderID}
 	for _, a := range p.Attempts {
 		if a.Channel == channelName && p.collecting().Channel != channelName {
 			made.Attempt = a.OrderID
@@ -52,7 +53,7 @@ func (s *Service) PrepareAdjustment(ctx context.Context, paymentID, id, channelN
 		made.Attempt = cmp.Or(p.RowOf(f).order, made.Attempt)
 		err = p.admitCase(f)
 	}
-	if err := cmp.Or(err, p.admitAdjustment(amount)); err != nil {
+	if err := cmp.Or(err, p.admitAdjustment(amount), p.admitFee(fee)); err != nil {
 		return nil, err
 	}
 	result := &Adjusted{Merchant: p.Merchant, OrderNo: p.Request.OrderNo, Buyer: p.Request.TopUp, RefundableBefore: p.refundable(), Adjustment: accounting.Adjustment{
@@ -92,6 +93,20 @@ func (p *Payment) admitAdjustment(amount int64) error {
 	}
 	if collected := p.kept() + p.refunded(); collected+amount < 0 {
 		return problem.Refused("adjustment_exceeds_payment", "amount", "the channel has collected %d that it has not taken back, in minor units of %s", collected, p.Request.Currency)
+	}
+	return nil
+}
+
+func (p *Payment) admitFee(fee int64) error {
+	var charged int64
+	if p.isCharged() {
+		charged = p.Terms.Fee
+	}
+	for _, a := range p.Adjusted {
+		charged += a.Fee
+	}
+	if charged+fee < 0 {
+		return problem.Refused("adjustment_exceeds_payment", "fee", "%d of the payment's fee can be returned, in minor units of %s", charged, p.Terms.Currency)
 	}
 	return nil
 }

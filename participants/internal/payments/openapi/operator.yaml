@@ -883,6 +883,7 @@ components:
         currency: {$ref: "#/components/schemas/Currency"}
         old: {type: object, additionalProperties: true}
         new: {type: object, additionalProperties: true}
+        merchant_name: {type: string}
         outcome: {type: string, description: "requested, accepted or refused, if the change is another transaction than this record."}
     ActionPage:
       type: object
