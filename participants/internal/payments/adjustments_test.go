@@ -1,8 +1,11 @@
 package payments
 
 import (
+	"bytes"
+	"context"
 	"fmt"
 	"path"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -76,6 +79,12 @@ func TestEveryCaseCanBeCorrectedOnce(t *testing.T) {
 	f.compareToday()
 	f.openCases("long unlisted")
 	f.booked(sums{"channel:cheap": -993, "adjustments": -7, "fees": 13, "merchant": 987})
+
+	f.statementOf(gateway.PaymentID("shop", "less") + "p1")
+	f.compareToday()
+	f.private(postAdjustment, ofCase("f", f.openCases("long unlisted", "revised")["revised"], `"merchant":"shop","amount":-500`), 200, "")
+	f.compareToday()
+	f.openCases("long unlisted")
 }
 
 func TestWhatWasCollectedAndNotReturnedCanBeRefunded(t *testing.T) {
@@ -181,4 +190,19 @@ func TestADifferenceIsNotAdjustedBesideAnotherPosting(t *testing.T) {
 	f.want(on("1", "refunds"), `{"refund_no":"open","amount":50}`, 202, "processing")
 	_, err := f.gateway.PrepareAdjustment(t.Context(), id, "d", "cheap", -50, 0, &recon.Finding{Channel: "cheap", Key: id + "p1/" + id + "r2"})
 	equal(t, fmt.Sprint("the case of an open refund gets ", err), strings.Contains(fmt.Sprint(err), "/resolve"), true)
+}
+
+func TestAConvertedRefundsMessageHasItsSettlementAmount(t *testing.T) {
+	f := newBusinessDay(t, nil)
+	var published []byte
+	f.Publish = func(_ context.Context, _ string, _ []string, values [][]byte) error {
+		published = slices.Concat(values...)
+		return nil
+	}
+	f.messages.Publish = f.Publish
+	f.configure(`,"subscribers":{"sales":{"topic":"sales"}}`)
+	f.want(pay, strings.Replace(card("1", 1000, ""), "CNY", "USD", 1), 200, "paid")
+	f.want(on("1", "refunds"), `{"refund_no":"r","amount":200}`, 200, "refunded")
+	f.booked(sums{"channel:cheap": 0, "exchange": -5700, "fees": 71, "merchant": 5629})
+	equal(t, string(published), bytes.Contains(published, []byte(`"settlement_currency":"CNY","gross":1425`)), true)
 }

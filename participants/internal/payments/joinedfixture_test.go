@@ -49,6 +49,8 @@ type joinedFixture struct {
 	west        *client.AccountValue
 	failed      string
 	arbiterDown bool
+	// unreadable is a kind of account whose home does not answer.
+	unreadable string
 	// commitDelay lets concurrent callers read before the first of them has committed.
 	commitDelay time.Duration
 	// momentMS replaces the real clock of the balances and their coordinator, once it is set.
@@ -172,6 +174,9 @@ func (f *joinedFixture) Get(_ context.Context, gid string) (client.State, error)
 }
 
 func (f *joinedFixture) Read(_ context.Context, in *client.ReadRequest) (values []*client.AccountValue, _ error) {
+	if f.unreadable != "" && strings.HasPrefix(in.Accounts[0], f.unreadable) {
+		return nil, status.Error(codes.Unavailable, "no answer")
+	}
 	handler := f.Handler
 	if in.Participant == "payments" {
 		handler = f.Balances.Handler

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/participants/internal/channel"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/store"
 )
 
 func TestAHeldPayoutIsCarriedUntilItsRelease(t *testing.T) {
@@ -40,6 +41,7 @@ func TestUncomparedPaymentsNeedAWaiver(t *testing.T) {
 			}
 			equal(t, "day end fails", f.tick(39*time.Hour) != nil, true)
 			f.private("GET /day-end/days/2026-11-21", "", 200, `"settled":false}`)
+			f.unreadable = store.KindDay
 			if !needsWaiver {
 				f.private("POST /settlements", `{"cycle":"2026-11-21"}`, 200, `"warning":"settled without a waiver`)
 				return

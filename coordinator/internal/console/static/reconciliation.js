@@ -9,7 +9,7 @@ import { badge, card, empty, facts, live, manual, notice, page, table } from "./
 /** @type {Record<string, string>} */
 const classes = {
   long: "Only in our records", short: "Only in the statement", "lost-answer": "Missed payment result", amount: "Amounts differ", state: "States differ", duplicate: "Duplicate",
-  "late-original": "Listed after our refund", "bad-line": "Unreadable line", "taken-back": "Taken back", corrected: "Corrected", uncompared: "Channel not reconciled",
+  "late-original": "Listed after our refund", "bad-line": "Unreadable line", "taken-back": "Taken back", corrected: "Corrected", revised: "Changed after an adjustment", uncompared: "Channel not reconciled",
   time: "Times differ", dispute: "Dispute or chargeback", fee: "Fee", adjustment: "Adjustment", unreferenced: "Without our reference",
 };
 

@@ -80,9 +80,15 @@ func (all Events) first(match func(Event) bool) Event {
 // Any reports whether an event matches.
 func (all Events) Any(match func(Event) bool) bool { return slices.ContainsFunc(all, match) }
 
-// Opening returns nil until the account is opened. If a failover left two openings, every region picks the same one.
-func (a Account) Opening() *Opening {
-	return a.Events.first(func(e Event) bool { return e.Open != nil }).Open
+// Opening returns nil until the account is opened.
+func (a Account) Opening() *Opening { return a.openedBy().Open }
+
+// openedBy is the same in every region if a failover left two openings. One with an author is in the books, so it takes precedence.
+func (a Account) openedBy() Event {
+	if booked := a.Events.first(func(e Event) bool { return e.Open != nil && e.Author != nil }); booked.Open != nil {
+		return booked
+	}
+	return a.Events.first(func(e Event) bool { return e.Open != nil })
 }
 
 // Funds is everything that was ever credited.

@@ -76,7 +76,7 @@ func (e Event) openingSteps() []BranchCall {
 
 // UnpostedOpening returns the balance with which a buyer was opened, unless the platform's book posts that.
 func (a Account) UnpostedOpening() (amount int64, isImported bool) {
-	e := a.Events.first(func(e Event) bool { return e.Open != nil })
+	e := a.openedBy()
 	if e.Open == nil || e.Author != nil {
 		return 0, false
 	}

@@ -132,7 +132,7 @@ func (a Account) refundConflict(r *RefundOperation) error {
 	case r.Amount > a.Refundable(charge) && !mutant.On(mutant.RefundBeyondPayment),
 		a.awaitsReversalRefund() && !r.Duplicate && r.RefundNo != a.reversal().ReversalNo: // The reversal returns all that is left.
 		return Refusal("refund_exceeds_payment")
-	case a.awaitsReversalRefund() && !r.Duplicate && r.Amount < a.Refundable(charge) && len(a.LostRefunds()) == 0: // It would use up the reversal's number.
+	case a.awaitsReversalRefund() && !r.Duplicate && r.Amount < a.Refundable(charge) && a.refundNumbered(r.RefundNo) == nil && len(a.LostRefunds()) == 0: // It would use up the reversal's number.
 		return ErrBusy
 	case a.unfundedRefund(r) != nil:
 		return ErrBusy
@@ -143,7 +143,10 @@ func (a Account) refundConflict(r *RefundOperation) error {
 // hasUsedNumber reports whether a reversal could not return the rest of the payment, because a refund has its number.
 func (a Account) hasUsedNumber(number string) bool {
 	made, charge := a.refundNumbered(number), a.Charge()
-	return made != nil && made.decided() && charge.Pay != nil && a.Refundable(charge) > 0
+	if made == nil || charge.Pay == nil || a.Refundable(charge) <= 0 {
+		return false
+	}
+	return made.decided() || made.LostGid == "" && made.Refund.Amount != a.Refundable(charge)
 }
 
 // IsReversed reports whether a reversal has returned the order's payment, or is about to.

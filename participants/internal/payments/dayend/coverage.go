@@ -32,7 +32,7 @@ type coverage struct {
 
 // Comparisons returns a function for one settlement. It reads each statement's result once, and is not safe for concurrent use.
 func (s *Closer) Comparisons(c *settings.Settings) books.FindGap {
-	known := map[books.Gap]coverage{}
+	known, reader := map[books.Gap]coverage{}, homeOrReplica{store: s.Store}
 	return func(ctx context.Context, channel string, fromMS, toMS int64) (books.Gap, error) {
 		for day := time.UnixMilli(fromMS).UTC().AddDate(0, 0, -1); fromMS <= toMS; day = day.AddDate(0, 0, 1) {
 			cut, err := s.cutOf(c, channel, day)
@@ -44,10 +44,10 @@ func (s *Closer) Comparisons(c *settings.Settings) books.FindGap {
 			gap := books.Gap{Channel: channel, Day: day.Format(time.DateOnly)}
 			covered, isKnown := known[gap]
 			if !isKnown {
-				if covered, err = s.coverageOf(ctx, gap); err != nil && c.RequireReconciliation {
+				if covered, err = s.coverageOf(ctx, &reader, gap); err != nil {
 					return books.Gap{}, fmt.Errorf("read the comparison of %s: %w", gap.Day, err)
 				}
-				known[gap] = covered // Without the setting, an unknown result counts as uncompared and gives the warning.
+				known[gap] = covered
 			}
 			if covered.untilMS < min(toMS, cut.UnixMilli()-1) {
 				gap.HasCase = covered.hasCase
@@ -59,9 +59,31 @@ func (s *Closer) Comparisons(c *settings.Settings) books.FindGap {
 	}
 }
 
-func (s *Closer) coverageOf(ctx context.Context, statement books.Gap) (coverage, error) {
+// homeOrReplica lets a merchant be settled while the home of day end is down. A replica may lack a comparison, but cannot invent one.
+type homeOrReplica struct {
+	store      *store.Store
+	isHomeDown bool
+}
+
+func (r *homeOrReplica) read(ctx context.Context, ids ...string) (accounts []store.Account, err error) {
+	if !r.isHomeDown {
+		limited, cancel := context.WithTimeout(ctx, store.RequestTimeout/4)
+		defer cancel()
+		if accounts, err = r.store.Read(limited, ids...); !errors.Is(err, store.ErrUnavailable) {
+			return accounts, err
+		}
+		r.isHomeDown = true
+	}
+	found, err := r.store.LocalAll(ctx, ids)
+	for _, id := range ids {
+		accounts, err = append(accounts, found[id].State), cmp.Or(err, found[id].Err)
+	}
+	return accounts, err
+}
+
+func (s *Closer) coverageOf(ctx context.Context, reader *homeOrReplica, statement books.Gap) (coverage, error) {
 	id := caseID(&recon.Finding{Channel: statement.Channel, Day: compactDay(statement.Day), Class: recon.Uncompared, Key: statement.Channel})
-	stored, err := s.Store.Read(ctx, store.SharedAccount(store.KindDay, statement.Day), store.SharedAccount(store.KindCase, id))
+	stored, err := reader.read(ctx, store.SharedAccount(store.KindDay, statement.Day), store.SharedAccount(store.KindCase, id))
 	if err != nil {
 		return coverage{}, err
 	}

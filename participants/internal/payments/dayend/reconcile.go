@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/participants/internal/channel"
@@ -46,6 +48,11 @@ func (s *Closer) reconcile(ctx context.Context, c *settings.Settings, name strin
 		return result, fmt.Errorf("there are %d differences, more than %d; check the statement and its mapping", len(findings), maxCasesPerDay)
 	}
 	result.Matched = matched
+	earlier, err := s.listCases(ctx, name, day.Format(time.DateOnly), true, -1)
+	if err != nil {
+		return result, fmt.Errorf("read the day's cases: %w", err)
+	}
+	findings = append(findings, revisions(earlier, findings)...)
 	standing := map[string]bool{}
 	for _, f := range findings {
 		f.Channel, f.Day, f.Status = name, day.Format("20060102"), recon.StatusOpen
@@ -71,6 +78,24 @@ func (s *Closer) reconcile(ctx context.Context, c *settings.Settings, name strin
 		}
 	}
 	return result, err
+}
+
+// revised is the class of an adjusted difference that a later comparison no longer finds as it was.
+const revised recon.Class = "revised"
+
+// revisions returns those findings. The compared orders have no adjustments, so an obsolete one would otherwise go unnoticed.
+func revisions(cases, findings []recon.Finding) (all []recon.Finding) {
+	listed := func(f recon.Finding) int64 { return cmp.Or(f.Theirs, &recon.Row{}).Amount }
+	for _, c := range cases {
+		isSame := func(f recon.Finding) bool { return f.Class == c.Class && f.Key == c.Key && listed(f) == listed(c) }
+		if c.Class != revised && strings.HasPrefix(c.Outcome, adjustedPrefix) && !slices.ContainsFunc(findings, isSame) {
+			all = append(all, recon.Finding{
+				Kind: c.Kind, Class: revised, Key: c.Key, Line: c.Line,
+				Text: fmt.Sprintf("the difference of case %s has changed or is gone since it was %s; check the statement, and adjust again", c.ID, c.Outcome),
+			})
+		}
+	}
+	return all
 }
 
 func (s *Closer) compare(ctx context.Context, name string, day time.Time, early, used bool) (_ []recon.Finding, matched int64, err error) {

@@ -85,13 +85,18 @@ func (p *Payment) attemptNumbered(orderID string) *attempt {
 	return p.collecting()
 }
 
-// collecting returns the attempt that has the money, or else the latest.
+// collecting returns the attempt that has the money, or else the latest. It never changes once a refund is possible.
 func (p *Payment) collecting() *attempt {
 	if p.Outcome == Paid {
 		return p.last()
 	}
 	for _, a := range p.Attempts {
-		if p.adjustmentOf(a.OrderID) != nil || len(p.Adjusted) > 0 && p.Adjusted[0].Attempt == a.OrderID {
+		if p.adjustmentOf(a.OrderID) != nil {
+			return a
+		}
+	}
+	for _, a := range p.Attempts {
+		if len(p.Adjusted) > 0 && p.Adjusted[0].Attempt == a.OrderID {
 			return a
 		}
 	}
