@@ -6,6 +6,8 @@ import (
 	"maps"
 	"slices"
 	"time"
+
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/messages"
 )
 
 // This file is a watch's comparison of replicated accounts. Each step compares the accounts that changed, and a few pages of a
@@ -76,7 +78,7 @@ func (p *AccountPass) Expected(now time.Time) time.Duration {
 // notePace follows a step that began with some accounts listed.
 func (p *AccountPass) notePace(listedBefore int) {
 	switch {
-	case p.Listed-listedBefore < accountsPerPage:
+	case p.Listed-listedBefore < messages.AccountsPerPage:
 		p.SteadyListed = p.Listed
 	case p.SteadyListed == listedBefore:
 		p.SteadyFrom = p.Stepped
@@ -86,45 +88,80 @@ func (p *AccountPass) notePace(listedBefore int) {
 // pages returns how many pages a step needs to finish in half of the period. The other half is left for pauses and the budget.
 func (p *AccountPass) pages(interval time.Duration) int {
 	steps := max(p.PeriodMillis/2/interval.Milliseconds(), 1)
-	return max(pagesPerStep, p.Total/accountsPerPage/int(steps)+1)
+	return max(pagesPerStep, p.Total/messages.AccountsPerPage/int(steps)+1)
 }
 
 // period is short enough for a repair to find its payloads in the journal.
-func (w *Watch) period() time.Duration {
+func (w *Scheduler) period() time.Duration {
 	if w.kept == 0 {
 		return passPeriod
 	}
 	return min(passPeriod, max(time.Since(time.UnixMilli(w.kept))/2, time.Minute).Round(time.Minute))
 }
 
+// booksStep is one scheduled check of a participant's whole books.
+type booksStep struct {
+	pass        AccountPass
+	begun       time.Time
+	interval    time.Duration
+	withChanges bool
+}
+
+// booksResult is the outcome of a step.
+type booksResult struct {
+	// One region's check compares the replicated accounts of several regions, and the checks of the others follow it.
+	regions int
+	follows bool
+	// pass is the progress of the participant's pass, if this check has made any.
+	pass      *AccountPass
+	differing map[replicaOf]*difference
+}
+
+// checkBooks checks a whole ledger, or the next pages of replicated accounts.
+func (r *Scanner) checkBooks(ctx context.Context, rep *ScanReport, at messages.Place, step booksStep) booksResult {
+	rep.now, rep.LeftOut, rep.Whole = step.begun.UnixMilli(), r.LeftOut(), true
+	result := booksResult{regions: 1}
+	if endpoint := r.Participants(at.Region)[at.Participant]; r.answers(ctx, rep, at.Region, at.Participant, endpoint) {
+		if err := r.check(ctx, rep, at.Region, at.Participant, endpoint); err != nil {
+			rep.skip("books of %s in %s: %v", at.Participant, at.Region, err)
+		} else if r.looked.sources[at] != nil {
+			r.stepAccounts(ctx, rep, at, step, &result)
+		} else {
+			r.compareState(ctx, rep, at.Participant, []string{at.Region}, rep.horizon-watchedWindow.Milliseconds())
+		}
+	}
+	rep.distinct()
+	return result
+}
+
 // stepAccounts runs one step for all regions of a participant, unless the check of an earlier region does so.
-func (c *bookCheck) stepAccounts(ctx context.Context, at place, pass AccountPass, interval time.Duration, withChanges bool) {
-	r := c.rec
-	own := slices.Index(r.Regions, at.region)
+func (r *Scanner) stepAccounts(ctx context.Context, rep *ScanReport, at messages.Place, step booksStep, result *booksResult) {
+	pass := step.pass
+	own := slices.Index(r.Regions, at.Region)
 	for i, region := range r.Regions {
-		if i != own && r.openSource(ctx, c.rep, place{region, at.participant}) && i < own {
-			c.follows = true
+		if i != own && r.openSource(ctx, rep, messages.Place{Region: region, Participant: at.Participant}) && i < own {
+			result.follows = true
 			return
 		}
 	}
-	s := r.newAccountScan(c.rep, at.participant)
-	s.skipsChanges = !withChanges
-	c.regions = len(s.sources)
-	rests := pass.rests(c.begun)
-	pass = s.step(ctx, pass, c.begun, interval)
-	c.differing = s.differing
+	s := r.newAccountScan(rep, at.Participant)
+	s.skipsChanges = !step.withChanges
+	result.regions = len(s.sources)
+	rests := pass.rests(step.begun)
+	pass = s.step(ctx, pass, step.begun, step.interval)
+	result.differing = s.differing
 	if s.incomplete && s.rejected { // Start over, because the cursor may be the cause.
-		c.pass = &AccountPass{PeriodMillis: pass.PeriodMillis}
+		result.pass = &AccountPass{PeriodMillis: pass.PeriodMillis}
 	} else if !s.incomplete {
-		c.pass = &pass
+		result.pass = &pass
 	}
 	var regions []string
 	for _, source := range s.sources {
 		regions = append(regions, source.region)
 	}
-	r.compareState(ctx, c.rep, at.participant, regions, c.rep.horizon-watchedWindow.Milliseconds())
+	r.compareState(ctx, rep, at.Participant, regions, rep.horizon-watchedWindow.Milliseconds())
 	if !rests && !pass.Running() {
-		pass.restAfter(c.rep.historyRows)
+		pass.restAfter(rep.historyRows)
 	}
 }
 
@@ -147,7 +184,7 @@ func (s *accountScan) step(ctx context.Context, pass AccountPass, now time.Time,
 	s.covered = map[string]bool{}
 	late := pass.Stepped-pass.Began > pass.PeriodMillis/4
 	listedBefore := pass.Listed
-	for pass.Running() && pass.Listed-listedBefore < pass.pages(interval)*accountsPerPage {
+	for pass.Running() && pass.Listed-listedBefore < pass.pages(interval)*messages.AccountsPerPage {
 		pass.listing = s.advance(ctx, pass.listing, 0)
 		if s.entries >= entriesPerStep && !late {
 			break
@@ -170,7 +207,7 @@ func (s *accountScan) step(ctx context.Context, pass AccountPass, now time.Time,
 		changes = s.advance(ctx, changes, changedSince)
 	}
 	if len(changes.Cursors) > 0 {
-		s.rep.partial("participant %s: some changed accounts are left to the pass over all accounts", s.name)
+		s.rep.NotePartial("participant %s: some changed accounts are left to the pass over all accounts", s.name)
 	}
 	pass.Repairable = pass.Repairable || s.rep.repairable(s.name)
 	covers := &scope{accounts: s.covered, repairable: pass.Repairable}
@@ -182,10 +219,10 @@ func (s *accountScan) step(ctx context.Context, pass AccountPass, now time.Time,
 }
 
 // passesWith returns the checkpoint's passes with one replaced, and without those of removed participants.
-func (w *Watch) passesWith(name string, pass AccountPass) map[string]AccountPass {
+func (w *Scheduler) passesWith(name string, pass AccountPass) map[string]AccountPass {
 	passes := map[string]AccountPass{}
 	maps.Copy(passes, w.at.Passes)
 	passes[name] = pass
-	maps.DeleteFunc(passes, func(name string, _ AccountPass) bool { return w.Rec.Table.Named(name) == nil })
+	maps.DeleteFunc(passes, func(name string, _ AccountPass) bool { return w.Scanner.Table.Named(name) == nil })
 	return passes
 }

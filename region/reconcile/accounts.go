@@ -8,6 +8,8 @@ import (
 	"net/http"
 	"strings"
 
+	"github.com/lockstep-tx/lockstep/region/protocol"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/messages"
 	"github.com/lockstep-tx/lockstep/region/rowdiff"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
@@ -32,7 +34,7 @@ type accountFault struct {
 	// Altered are transfers that are not what was entered; null where the participant does not say.
 	Altered []alteredTransfer `json:"altered"`
 	// Unposted are the participant's effects that are missing in its books: it sets no counter before they are there.
-	Unposted []branchKey `json:"unposted,omitempty"`
+	Unposted []messages.BranchKey `json:"unposted,omitempty"`
 }
 
 func (f *accountFault) balance() int64 { return (f.Have[3] - f.Have[1]) - (f.Fold[3] - f.Fold[1]) }
@@ -44,8 +46,8 @@ func (f *accountFault) byTransfers() [4]int64 {
 
 // check asks a participant's books for accounts that are not what their entries say, and entries that are not what their
 // transfers say. Replicated accounts only become a source, because an accountScan compares all regions at once.
-func (r *Reconciler) check(ctx context.Context, rep *Report, region, name, endpoint string) error {
-	raw, status, err := r.call(ctx, rep, http.MethodGet, endpoint+checkPath, nil, nil)
+func (r *Scanner) check(ctx context.Context, rep *ScanReport, region, name, endpoint string) error {
+	raw, status, err := r.Call(ctx, rep, http.MethodGet, endpoint+messages.CheckPath, nil, nil)
 	if status == http.StatusBadRequest {
 		rep.notRead("books of %s in %s: its accounts cannot be asked for", name, region)
 		return nil
@@ -54,7 +56,7 @@ func (r *Reconciler) check(ctx context.Context, rep *Report, region, name, endpo
 		return err
 	}
 	if bytes.HasPrefix(raw, []byte("{")) {
-		return r.addSource(rep, place{region, name}, endpoint, raw)
+		return r.addSource(rep, messages.Place{Region: region, Participant: name}, endpoint, raw)
 	}
 	var faults []accountFault
 	if err := json.Unmarshal(raw, &faults); err != nil {
@@ -65,7 +67,7 @@ func (r *Reconciler) check(ctx context.Context, rep *Report, region, name, endpo
 	for i := range faults {
 		faulty[faults[i].Account] = true
 	}
-	r.looked.faulty[place{region, name}] = faulty
+	r.looked.faulty[messages.Place{Region: region, Participant: name}] = faulty
 	lost, err := r.unposted(ctx, rep, region, name, endpoint, faults)
 	if err != nil {
 		return err
@@ -91,10 +93,10 @@ func (r *Reconciler) check(ctx context.Context, rep *Report, region, name, endpo
 		}
 		out := Finding{Class: AmountAltered, Region: region, Participant: name, Account: f.Account, Slot: slot.Of(f.Account), Evidence: evidence}
 		out.Text, out.Repair = f.say(region)
-		out.compare("account", counters(f.Have, f.Currency), counters(f.Fold, f.Currency), "the account's entries")
-		out.differs(append(out.Differences, rowdiff.Values("sum of entries", counters(f.Fold, f.Currency), counters(f.byTransfers(), f.Currency))...)...)
+		out.SetComparison("account", counters(f.Have, f.Currency), counters(f.Fold, f.Currency), "the account's entries")
+		out.SetDifferences(append(out.Differences, rowdiff.Values("sum of entries", counters(f.Fold, f.Currency), counters(f.byTransfers(), f.Currency))...)...)
 		if len(out.Differences) == 0 { // Its entries are wrong, although their sums are right.
-			out.differs(rowdiff.Of("entries that match no transfer", strings.Join(append(f.Phantoms, f.EntriesDiffer...), ", "), "none"))
+			out.SetDifferences(rowdiff.Of("entries that match no transfer", strings.Join(append(f.Phantoms, f.EntriesDiffer...), ", "), "none"))
 		}
 		if why := lost.unproven(f, faults); why != "" && out.Repair != "" {
 			if out.Text, out.Repair = out.Text+"; "+why, ""; f.mayLack(faults) { // whatever else is known, or forgotten, of that transfer by and by
@@ -128,7 +130,7 @@ type explained struct {
 }
 
 // explained collects the findings of a participant's branches in this run.
-func (rep *Report) explained(region, participant string) explained {
+func (rep *ScanReport) explained(region, participant string) explained {
 	out := explained{map[string]bool{}, map[string][2]int64{}}
 	for i := range rep.Findings {
 		f := &rep.Findings[i]
@@ -136,7 +138,7 @@ func (rep *Report) explained(region, participant string) explained {
 			continue
 		}
 		out.transfers[f.Gid+":"+f.Branch] = true
-		for account, by := range f.shifts {
+		for account, by := range f.Scan.Shifts {
 			was := out.shifts[account]
 			out.shifts[account] = [2]int64{was[0] + by[0], was[1] + by[1]}
 		}
@@ -157,7 +159,7 @@ func (f *accountFault) explainedBy(known explained) bool {
 }
 
 // shifts says how much more than the payload's confirm does a branch's entries do, by account: debits and credits.
-func shifts(b *booked, want posting) map[string][2]int64 {
+func shifts(b *protocol.Books, want protocol.Effect) map[string][2]int64 {
 	out := map[string][2]int64{}
 	add := func(account string, debit bool, n int64) {
 		was := out[account]

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/messages"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
@@ -23,8 +24,8 @@ const (
 
 // accountScan is one comparison of a participant's accounts.
 type accountScan struct {
-	*Reconciler
-	rep     *Report
+	*Scanner
+	rep     *ScanReport
 	name    string
 	sources []*accountSource
 	// incomplete means that a region is missing or has failed. rejected means that one has rejected a request.
@@ -63,14 +64,14 @@ type listing struct {
 }
 
 // newAccountScan uses the sources that this scan has opened.
-func (r *Reconciler) newAccountScan(rep *Report, name string) *accountScan {
-	s := &accountScan{Reconciler: r, rep: rep, name: name, recent: map[string]bool{}, faulty: map[string]map[string]bool{}, found: map[kin]int{},
+func (r *Scanner) newAccountScan(rep *ScanReport, name string) *accountScan {
+	s := &accountScan{Scanner: r, rep: rep, name: name, recent: map[string]bool{}, faulty: map[string]map[string]bool{}, found: map[kin]int{},
 		differing: map[replicaOf]*difference{}}
 	for _, region := range r.Regions {
-		if source := r.looked.sources[place{region, name}]; source != nil {
+		if source := r.looked.sources[messages.Place{Region: region, Participant: name}]; source != nil {
 			s.sources = append(s.sources, source)
 			s.faulty[region] = map[string]bool{}
-		} else if r.participants(region)[name] != "" {
+		} else if r.Participants(region)[name] != "" {
 			s.incomplete = true
 		}
 	}
@@ -78,7 +79,7 @@ func (r *Reconciler) newAccountScan(rep *Report, name string) *accountScan {
 }
 
 // compareAccounts compares all accounts of a participant, or under Incremental those that changed since a time.
-func (r *Reconciler) compareAccounts(ctx context.Context, rep *Report, name string, since int64) {
+func (r *Scanner) compareAccounts(ctx context.Context, rep *ScanReport, name string, since int64) {
 	s := r.newAccountScan(rep, name)
 	if len(s.sources) == 0 {
 		return
@@ -90,7 +91,7 @@ func (r *Reconciler) compareAccounts(ctx context.Context, rep *Report, name stri
 	if r.Incremental {
 		changedSince = max(since, 1)
 		r.looked.scopes[name] = &scope{changedSince: changedSince}
-		rep.partial("participant %s: only the accounts with recent entries were compared", name)
+		rep.NotePartial("participant %s: only the accounts with recent entries were compared", name)
 	}
 	for at := s.start(); len(at.Cursors) > 0; {
 		at = s.advance(ctx, at, changedSince)
@@ -110,12 +111,12 @@ func (s *accountScan) start() listing {
 // advance compares the accounts on each region's next page. changedSince is 0 for a listing of all accounts.
 func (s *accountScan) advance(ctx context.Context, at listing, changedSince int64) listing {
 	s.rep.pace(ctx)
-	pages := askSources(s, func(rep *Report, source *accountSource) (idPage, error) {
+	pages := askSources(s, func(rep *ScanReport, source *accountSource) (messages.IDPage, error) {
 		cursor, more := at.Cursors[source.region]
 		if !more {
-			return idPage{}, nil
+			return messages.IDPage{}, nil
 		}
-		return s.listIDs(ctx, rep, source, cursor, Span{changedSince, s.changedBefore})
+		return s.listIDs(ctx, rep, source, cursor, Span{From: changedSince, To: s.changedBefore})
 	})
 	next := listing{Cursors: map[string]string{}, Listed: at.Listed, Total: at.Total}
 	listedBy := map[string][]string{}
@@ -131,17 +132,17 @@ func (s *accountScan) advance(ctx context.Context, at listing, changedSince int6
 			}
 		}
 	}
-	for ids := range slices.Chunk(slices.Sorted(maps.Keys(listedBy)), accountsPerPage) {
+	for ids := range slices.Chunk(slices.Sorted(maps.Keys(listedBy)), messages.AccountsPerPage) {
 		s.comparePage(ctx, ids, listedBy, changedSince > 0)
 	}
 	return next
 }
 
 // askSources returns each region's answer. A region that fails is reported, and left out of the rest of the scan.
-func askSources[T any](s *accountScan, ask func(*Report, *accountSource) (T, error)) map[string]T {
+func askSources[T any](s *accountScan, ask func(*ScanReport, *accountSource) (T, error)) map[string]T {
 	results := make([]struct {
 		answer T
-		rep    Report
+		rep    ScanReport
 		err    error
 	}, len(s.sources))
 	var wg sync.WaitGroup
@@ -172,7 +173,7 @@ func askSources[T any](s *accountScan, ask func(*Report, *accountSource) (T, err
 
 // read returns the digests of some accounts in all regions, added to those of an earlier reading.
 func (s *accountScan) read(ctx context.Context, ids []string, shallow bool, earlier regionDigests) regionDigests {
-	return askSources(s, func(rep *Report, source *accountSource) (map[string]*accountDigest, error) {
+	return askSources(s, func(rep *ScanReport, source *accountSource) (map[string]*accountDigest, error) {
 		digests := earlier[source.region]
 		if digests == nil {
 			digests = make(map[string]*accountDigest, len(ids))
@@ -215,7 +216,7 @@ func (s *accountScan) comparePage(ctx context.Context, ids []string, listedBy ma
 		s.rep.Accounts += len(ids)
 	}
 	if s.mixedTypes {
-		s.rep.partial("accounts of %s: the regions' programs have different fields; their states are compared after the rollout", s.name)
+		s.rep.NotePartial("accounts of %s: the regions' programs have different fields; their states are compared after the rollout", s.name)
 	}
 }
 
@@ -270,14 +271,14 @@ func (s *accountScan) record(ctx context.Context, all regionDigests, source *acc
 	faulty := false
 	if local := all[source.region][id]; local != nil {
 		faulty = local.EntriesDiffer || len(local.Damaged) > 0
-		local.Damaged = slices.DeleteFunc(local.Damaged, func(k branchKey) bool { return source.branches[[2]string{k.Gid, k.Branch}] })
+		local.Damaged = slices.DeleteFunc(local.Damaged, func(k messages.BranchKey) bool { return source.branches[[2]string{k.Gid, k.Branch}] })
 	}
 	if f := s.judgeAccount(all, source, id); f != nil {
-		if s.found[f.kin()] == maxAccountFindings {
+		if s.found[f.KinOf()] == maxAccountFindings {
 			s.omitted++
 			return
 		}
-		s.found[f.kin()]++
+		s.found[f.KinOf()]++
 		s.showStates(ctx, all, f)
 		s.rep.Findings = append(s.rep.Findings, *f)
 		faulty = true
@@ -293,7 +294,7 @@ func (s *accountScan) finish() {
 	if s.adopting > 0 {
 		note := s.rep.skip
 		if s.rep.Whole {
-			note = s.rep.partial // The next pass compares them, so no operator is needed.
+			note = s.rep.NotePartial // The next pass compares them, so no operator is needed.
 		}
 		note("accounts of %s: %d rows are waiting for a bulk adoption or for the delivery of their opening; see lockstep region status, and run an interrupted adoption again", s.name, s.adopting)
 	}
@@ -304,6 +305,6 @@ func (s *accountScan) finish() {
 		return
 	}
 	for region, faulty := range s.faulty {
-		s.looked.faulty[place{region, s.name}] = faulty
+		s.looked.faulty[messages.Place{Region: region, Participant: s.name}] = faulty
 	}
 }

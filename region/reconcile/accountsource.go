@@ -10,16 +10,10 @@ import (
 	"slices"
 
 	"github.com/lockstep-tx/lockstep/region/protocol"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/messages"
 )
 
 // This file reads account digests from participants built on participants/replicated.
-
-const (
-	// checkPath offers to read pages. Ledgers and older releases ignore the offer, and answer for all accounts.
-	checkPath = protocol.Check + "?paged=true"
-	// accountsPerPage is the most that a participant summarizes in one answer.
-	accountsPerPage = 1000
-)
 
 // errBadRequest means that a participant rejects a request, such as one with another release's cursor.
 var errBadRequest = errors.New("the participant rejects the request")
@@ -38,15 +32,8 @@ type accountSource struct {
 	explained map[string]bool
 }
 
-// idPage mirrors the type in participants/replicated.
-type idPage struct {
-	IDs   []string
-	Next  string
-	Total int
-}
-
-// addSource records a participant's answer to checkPath.
-func (r *Reconciler) addSource(rep *Report, at place, endpoint string, raw []byte) error {
+// addSource records a participant's answer to CheckPath.
+func (r *Scanner) addSource(rep *ScanReport, at messages.Place, endpoint string, raw []byte) error {
 	var answer struct {
 		Paged    bool
 		Accounts map[string]*accountDigest
@@ -57,10 +44,10 @@ func (r *Reconciler) addSource(rep *Report, at place, endpoint string, raw []byt
 	if !answer.Paged && answer.Accounts == nil {
 		return errors.New("the answer of " + protocol.Check + ` has no field "accounts"`)
 	}
-	source := &accountSource{region: at.region, endpoint: endpoint, whole: answer.Accounts,
-		branches: rep.branchesFound(at.region, at.participant), explained: map[string]bool{}}
+	source := &accountSource{region: at.Region, endpoint: endpoint, whole: answer.Accounts,
+		branches: rep.branchesFound(at.Region, at.Participant), explained: map[string]bool{}}
 	for i := range rep.Findings {
-		if f := &rep.Findings[i]; f.Region == at.region && f.Participant == at.participant && f.Branch != "" {
+		if f := &rep.Findings[i]; f.Region == at.Region && f.Participant == at.Participant && f.Branch != "" {
 			source.explained[f.Account] = true
 		}
 	}
@@ -69,33 +56,33 @@ func (r *Reconciler) addSource(rep *Report, at place, endpoint string, raw []byt
 }
 
 // openSource adds a participant's source in a region, and reports whether it has one. It notes a failure in the report.
-func (r *Reconciler) openSource(ctx context.Context, rep *Report, at place) bool {
-	endpoint := r.participants(at.region)[at.participant]
-	if endpoint == "" || !r.answers(ctx, rep, at.region, at.participant, endpoint) {
+func (r *Scanner) openSource(ctx context.Context, rep *ScanReport, at messages.Place) bool {
+	endpoint := r.Participants(at.Region)[at.Participant]
+	if endpoint == "" || !r.answers(ctx, rep, at.Region, at.Participant, endpoint) {
 		return false
 	}
-	raw, _, err := r.call(ctx, rep, http.MethodGet, endpoint+checkPath, nil, nil)
+	raw, _, err := r.Call(ctx, rep, http.MethodGet, endpoint+messages.CheckPath, nil, nil)
 	if err == nil {
 		err = r.addSource(rep, at, endpoint, raw)
 	}
 	if err != nil {
-		rep.skip("accounts of %s in %s: %v", at.participant, at.region, err)
+		rep.skip("accounts of %s in %s: %v", at.Participant, at.Region, err)
 	}
 	return err == nil
 }
 
 // listIDs returns a page of all ids, or of those that changed in a span. Its end may be 0.
-func (r *Reconciler) listIDs(ctx context.Context, rep *Report, source *accountSource, cursor string, changed Span) (page idPage, err error) {
+func (r *Scanner) listIDs(ctx context.Context, rep *ScanReport, source *accountSource, cursor string, changed Span) (page messages.IDPage, err error) {
 	if source.whole != nil {
-		return idPage{IDs: slices.Collect(maps.Keys(source.whole)), Total: len(source.whole)}, nil
+		return messages.IDPage{IDs: slices.Collect(maps.Keys(source.whole)), Total: len(source.whole)}, nil
 	}
 	err = r.askSource(ctx, rep, source, map[string]any{"cursor": cursor, "changed_since": changed.From, "changed_before": changed.To}, &page)
 	return page, err
 }
 
 // readDigests adds the digests of the accounts that exist. With shallow, the participant need not read their entries.
-func (r *Reconciler) readDigests(ctx context.Context, rep *Report, source *accountSource, ids []string, shallow bool, into map[string]*accountDigest) error {
-	for page := range slices.Chunk(ids, accountsPerPage) {
+func (r *Scanner) readDigests(ctx context.Context, rep *ScanReport, source *accountSource, ids []string, shallow bool, into map[string]*accountDigest) error {
+	for page := range slices.Chunk(ids, messages.AccountsPerPage) {
 		answer := struct{ Accounts map[string]*accountDigest }{source.whole}
 		if source.whole == nil {
 			if err := r.askSource(ctx, rep, source, map[string]any{"accounts": page, "shallow": shallow}, &answer); err != nil {
@@ -109,12 +96,12 @@ func (r *Reconciler) readDigests(ctx context.Context, rep *Report, source *accou
 	return nil
 }
 
-func (r *Reconciler) askSource(ctx context.Context, rep *Report, source *accountSource, request, answer any) error {
+func (r *Scanner) askSource(ctx context.Context, rep *ScanReport, source *accountSource, request, answer any) error {
 	body, err := json.Marshal(request)
 	if err != nil {
 		return fmt.Errorf("encode a request to "+protocol.Check+": %w", err)
 	}
-	raw, status, err := r.call(ctx, rep, http.MethodPost, source.endpoint+protocol.Check, body, nil)
+	raw, status, err := r.Call(ctx, rep, http.MethodPost, source.endpoint+protocol.Check, body, nil)
 	if status == http.StatusBadRequest {
 		return fmt.Errorf("%w: %w", errBadRequest, err)
 	}

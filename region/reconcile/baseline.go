@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"slices"
 	"time"
+
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/messages"
 )
 
 // This file stores what recheck.go remembers with the checkpoint. Otherwise a new scanner would take rows that were altered
@@ -61,26 +63,26 @@ func (p *postingSums) distrust(earlier StoredSums, newFrom int64) {
 }
 
 // baseline returns what the next checkpoint stores. It keeps an earlier scanner's sums until their database has answered.
-func (w *Watch) baseline() *Baseline {
+func (w *Scheduler) baseline() *Baseline {
 	if w.Memory == nil {
 		return nil
 	}
 	b := &Baseline{At: time.Now().UnixMilli(), Sums: map[string]StoredSums{}, Slow: slices.Clone(w.Memory.slow)}
 	for at, p := range w.Memory.places {
 		if earlier := w.at.Baseline.sumsOf(at); earlier.To > p.to {
-			b.Sums[at.key()] = earlier
+			b.Sums[at.Key()] = earlier
 		} else if p.from < p.to {
-			b.Sums[at.key()] = p.stored()
+			b.Sums[at.Key()] = p.stored()
 		}
 	}
 	return b
 }
 
-func (b *Baseline) sumsOf(at place) StoredSums {
+func (b *Baseline) sumsOf(at messages.Place) StoredSums {
 	if b == nil {
 		return StoredSums{}
 	}
-	return b.Sums[at.key()]
+	return b.Sums[at.Key()]
 }
 
 // newerBaseline returns nil if both are.
@@ -101,7 +103,7 @@ func (m *Memory) noteSlow(lives ...Span) {
 
 // lastFinish returns a time in Unix milliseconds before which every verified transaction with a posting in a second has finished.
 func lastFinish(second time.Time, slow []Span) int64 {
-	last := second.Add(finishTime).UnixMilli()
+	last := second.Add(messages.FinishTime).UnixMilli()
 	for _, life := range slow {
 		if life.From < second.Add(usualLag).UnixMilli() {
 			last = max(last, life.To)

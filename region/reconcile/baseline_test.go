@@ -12,6 +12,8 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/region/journal/sample"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/drifttest"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/messages"
 	"github.com/lockstep-tx/lockstep/region/registry"
 )
 
@@ -25,9 +27,9 @@ func (s servedBy) RoundTrip(r *http.Request) (*http.Response, error) {
 }
 
 // withLedger gives a watch one participant in both regions.
-func withLedger(w *Watch, serve servedBy) {
-	w.Rec.HTTP = &http.Client{Transport: serve}
-	w.Rec.Table = registry.NewTable([]registry.Participant{{Name: "ledger", Can: &registry.Capabilities{Apply: true}, AccountField: "account",
+func withLedger(w *Scheduler, serve servedBy) {
+	w.Scanner.HTTP = &http.Client{Transport: serve}
+	w.Scanner.Table = registry.NewTable([]registry.Participant{{Name: "ledger", Can: &registry.Capabilities{Apply: true}, AccountField: "account",
 		Endpoints: map[string]string{"east": "http://east", "west": "http://west"}}})
 }
 
@@ -54,7 +56,7 @@ func summing(t *testing.T, sums map[int64]int64) servedBy {
 	}
 }
 
-func (w *Watch) isDue(at time.Time) bool {
+func (w *Scheduler) isDue(at time.Time) bool {
 	return slices.ContainsFunc(w.at.Again, func(d Due) bool { return d.From <= at.UnixMilli() && at.UnixMilli() < d.To })
 }
 
@@ -63,10 +65,10 @@ func TestANewScannerComparesWhatWasAlteredBeforeItStarted(t *testing.T) {
 		"a restart": {false, true}, "a failover": {true, true}, "a restart without damage": {false, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			p := newPair(t, 0, 0)
+			p := drifttest.NewPair(t, 0, 0)
 			posted, untouched := time.Now().Add(-time.Minute), time.Now().Add(-4*time.Minute)
 			sums := map[int64]int64{posted.Unix(): 7, untouched.Unix(): 9}
-			first, _, _ := p.watch(10 * time.Second)
+			first, _, _ := newWatch(p, 10*time.Second)
 			withLedger(first, summing(t, sums))
 			first.Name, first.Interval, first.Memory = "server", time.Second, &Memory{}
 			if err := first.load(t.Context()); err != nil {
@@ -77,7 +79,7 @@ func TestANewScannerComparesWhatWasAlteredBeforeItStarted(t *testing.T) {
 				delete(sums, posted.Unix())
 			}
 
-			next := &Watch{Rec: first.Rec, Arbiter: first.Arbiter, Share: 1, Window: time.Minute, From: first.From, Name: "server", Interval: time.Millisecond, Memory: &Memory{}}
+			next := &Scheduler{Scanner: first.Scanner, Arbiter: first.Arbiter, Share: 1, Window: time.Minute, From: first.From, Name: "server", Interval: time.Millisecond, Memory: &Memory{}}
 			if c.survivors {
 				next.Survivors, next.Name, next.Interrupted = true, "survivors", "server"
 			}
@@ -94,15 +96,15 @@ func TestANewScannerComparesWhatWasAlteredBeforeItStarted(t *testing.T) {
 }
 
 func TestAnAlteredPostingOfASlowTransactionIsComparedAgain(t *testing.T) {
-	p := newPair(t, 0, 0)
+	p := drifttest.NewPair(t, 0, 0)
 	begun := time.Now().Add(-50 * time.Second)
-	rows := []engine.Row{p.maker.Row(sample.Payment{Gid: "{a}slow", BegunAt: begun.UnixMilli(), Delay: 25 * time.Second})}
-	p.rows = rows
-	p.append(rows)
-	p.publish(rows)
-	p.apply(rows)
+	rows := []engine.Row{p.Maker.Row(sample.Payment{Gid: "{a}slow", BegunAt: begun.UnixMilli(), Delay: 25 * time.Second})}
+	p.Rows = rows
+	p.Append(rows)
+	p.Publish(rows)
+	p.Apply(rows)
 	sums := map[int64]int64{begun.Unix() + 1: 7}
-	w, _, _ := p.watch(55 * time.Second)
+	w, _, _ := newWatch(p, 55*time.Second)
 	withLedger(w, summing(t, sums))
 	w.Interval, w.Memory = time.Second, &Memory{}
 	if err := w.load(t.Context()); err != nil {
@@ -113,13 +115,13 @@ func TestAnAlteredPostingOfASlowTransactionIsComparedAgain(t *testing.T) {
 	w.at.Again = nil // This ledger has none of the transaction's branches.
 	clear(sums)
 	w.recheck(t.Context())
-	if finished.Sub(begun) < 4*finishTime || !w.isDue(finished) {
+	if finished.Sub(begun) < 4*messages.FinishTime || !w.isDue(finished) {
 		t.Errorf("the transaction lived from %d to %d, and these times are due: %+v", begun.UnixMilli(), finished.UnixMilli(), w.at.Again)
 	}
 }
 
 func TestASweepThatFailsIsReportedUntilItWorks(t *testing.T) {
-	w, _, _ := newPair(t, 0, 0).watch(time.Minute)
+	w, _, _ := newWatch(drifttest.NewPair(t, 0, 0), time.Minute)
 	broken := true
 	withLedger(w, func(to http.ResponseWriter, r *http.Request) {
 		if broken && r.URL.Host == "east" {
@@ -130,7 +132,7 @@ func TestASweepThatFailsIsReportedUntilItWorks(t *testing.T) {
 	})
 	w.Interval = time.Nanosecond
 	var reported []string
-	w.Looked = func(rep *Report, _, _ int64, _ time.Duration) { reported = rep.Skipped }
+	w.Looked = func(rep *ScanReport, _, _ int64, _ time.Duration) { reported = rep.Skipped }
 	w.sweep(t.Context())
 	if len(reported) != 1 || !strings.Contains(reported[0], "balances of ledger in east") || !strings.Contains(reported[0], "no such column") {
 		t.Errorf("while it fails, the report is %q", reported)

@@ -3,12 +3,12 @@ package reconcile
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
 	"slices"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/region/journal"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/messages"
 )
 
 // This file looks at what lies before the checkpoint: times in which something came late or was on its way, and everything a second time.
@@ -70,7 +70,7 @@ func joinDue(all []Due, near int64) (out []Due) {
 	for _, d := range all {
 		spans = append(spans, d.Span)
 	}
-	for _, s := range joined(spans, near) {
+	for _, s := range messages.Joined(spans, near) {
 		var one *Due
 		for _, d := range all {
 			if d.From < s.From || d.To > s.To {
@@ -89,17 +89,17 @@ func joinDue(all []Due, near int64) (out []Due) {
 
 // late asks the regions what came since the last question, and has those times looked at again. More: they have not told all, and the
 // next window waits for the rest, for it would be taken for late too.
-func (w *Watch) late(ctx context.Context) (more bool, err error) {
+func (w *Scheduler) late(ctx context.Context) (more bool, err error) {
 	came, whole := map[string]*journal.Heads{}, int64(0)
 	var late []Due
 	var awaiting int64
-	for _, region := range w.Rec.Regions {
-		a, err := w.Rec.since(ctx, region, sinceQuestion{Heads: w.heads.by[region], Before: w.at.To})
+	for _, region := range w.Scanner.Regions {
+		a, err := w.Scanner.Since(ctx, region, messages.SinceQuestion{Heads: w.heads.by[region], Before: w.at.To})
 		if err != nil {
 			return false, fmt.Errorf("what came late in %s: %w", region, err)
 		}
 		came[region], more, whole = a.Heads, more || a.More, max(whole, a.Whole)
-		awaiting = max(awaiting, cmp.Or(a.Awaiting, a.Whole+wholeMargin.Milliseconds()))
+		awaiting = max(awaiting, cmp.Or(a.Awaiting, a.Whole+messages.WholeMargin.Milliseconds()))
 		for _, s := range a.Late {
 			late = append(late, Due{Span: s, Next: 1})
 		}
@@ -108,7 +108,7 @@ func (w *Watch) late(ctx context.Context) (more bool, err error) {
 	if w.Awaited {
 		// The others have every commit of a region that is left out, and its recovery compares it. Its last transactions
 		// must not count as late when it returns, because they may have expired by then.
-		for _, region := range w.Rec.leftOut() {
+		for _, region := range w.Scanner.LeftOut() {
 			delete(w.heads.by, region)
 		}
 	}
@@ -127,21 +127,8 @@ func (w *Watch) late(ctx context.Context) (more bool, err error) {
 	return more, nil
 }
 
-// since asks a region.
-func (r *Reconciler) since(ctx context.Context, region string, q sinceQuestion) (a SinceAnswer, err error) {
-	body, err := json.Marshal(q)
-	if err != nil {
-		return a, err
-	}
-	raw, err := r.Ask.Post(ctx, region, "/v1/drift/since", body)
-	if err == nil {
-		err = json.Unmarshal(raw, &a)
-	}
-	return a, err
-}
-
 // behind looks at one time before the checkpoint, if its turn has come, and says how long to rest.
-func (w *Watch) behind(ctx context.Context) time.Duration {
+func (w *Scheduler) behind(ctx context.Context) time.Duration {
 	switch next := w.nextDue(); {
 	case next >= 0:
 		return w.again(ctx, next)
@@ -157,7 +144,7 @@ func (w *Watch) behind(ctx context.Context) time.Duration {
 }
 
 // nextDue returns the index of the time that has been due for longest, or -1.
-func (w *Watch) nextDue() int {
+func (w *Scheduler) nextDue() int {
 	now, next := time.Now().UnixMilli(), -1
 	for i, d := range w.at.Again {
 		if d.Next <= now && (next < 0 || d.Next < w.at.Again[next].Next) {
@@ -168,20 +155,20 @@ func (w *Watch) nextDue() int {
 }
 
 // again looks at the next window of a time that is due.
-func (w *Watch) again(ctx context.Context, i int) time.Duration {
+func (w *Scheduler) again(ctx context.Context, i int) time.Duration {
 	begun := time.Now()
 	next, d := w.at, w.at.Again[i]
 	next.Again = slices.Delete(slices.Clone(w.at.Again), i, i+1)
 	from, first := max(d.From, d.Done), w.firstUnverified()
-	var passed Report
+	var passed ScanReport
 	if from < first {
-		if err := w.passOver(ctx, &passed, Span{from, min(d.To, first)}); err != nil {
-			w.tell(ctx, repeatCheck, &Report{Behind: true, Skipped: []string{err.Error()}}, from, first, idle)
+		if err := w.passOver(ctx, &passed, Span{From: from, To: min(d.To, first)}); err != nil {
+			w.tell(ctx, repeatCheck, &ScanReport{Behind: true, Skipped: []string{err.Error()}}, from, first, idle)
 			return idle
 		}
 		from = first
 	}
-	rep, to := &Report{Behind: true}, min(d.To, from+w.againWindow().Milliseconds())
+	rep, to := &ScanReport{Behind: true}, min(d.To, from+w.againWindow().Milliseconds())
 	how := againPass
 	if !d.Open {
 		how = latePass
@@ -191,7 +178,7 @@ func (w *Watch) again(ctx context.Context, i int) time.Duration {
 		w.recent.againStride = time.Duration(float64(to-from) * float64(time.Millisecond) * float64(againLook) / float64(time.Since(begun)+1))
 	}
 	rep.PassedOver, rep.Findings = passed.PassedOver, append(rep.Findings, passed.Findings...)
-	switch d.Left.join(rep.unjudged); {
+	switch d.Left.Join(rep.Unjudged()); {
 	case len(rep.Skipped) > 0:
 		d.Next = time.Now().Add(w.retryAfter()).UnixMilli()
 		next.due(d)
@@ -212,7 +199,7 @@ func (w *Watch) again(ctx context.Context, i int) time.Duration {
 
 // second goes on with the second pass, from the checkpoint back to what is not kept whole any more: what was damaged lately, as a
 // database that was set back to its last backup, is found first. A look has as much time of transactions as takes secondLook.
-func (w *Watch) second(ctx context.Context) time.Duration {
+func (w *Scheduler) second(ctx context.Context) time.Duration {
 	begun := time.Now()
 	next, end := w.at, w.first()
 	if w.kept == 0 {
@@ -224,9 +211,9 @@ func (w *Watch) second(ctx context.Context) time.Duration {
 		}
 		next.Second, next.Began = next.To, begun.UnixMilli()
 	}
-	from, to := w.secondFrom(ctx, Span{end, next.Second}), next.Second
+	from, to := w.secondFrom(ctx, Span{From: end, To: next.Second}), next.Second
 	rep := w.detect(ctx, from, to, secondPass)
-	if took := time.Since(begun) - rep.pacer.slept; took > secondLook {
+	if took := time.Since(begun) - rep.Slept(); took > secondLook {
 		w.stride = max(w.stride/2, strideMin)
 	} else if took < secondLook/2 {
 		w.stride = max(w.stride, min(2*w.stride, strideMax))
@@ -236,7 +223,7 @@ func (w *Watch) second(ctx context.Context) time.Duration {
 		next.PassedMillis = time.Now().UnixMilli() - next.Began
 	}
 	if len(rep.Skipped) == 0 {
-		next.later(rep.unjudged)
+		next.later(rep.Unjudged())
 		w.save(ctx, rep, next)
 	}
 	rest := w.owed(rep, begun)
@@ -248,9 +235,9 @@ func (w *Watch) second(ctx context.Context) time.Duration {
 }
 
 // secondFrom returns where the next step of the second pass begins, and shortens the stride to that. No window runs during a step.
-func (w *Watch) secondFrom(ctx context.Context, left Span) int64 {
-	planned := Span{max(left.From, left.To-w.stride.Milliseconds()), left.To}
-	from, answered := w.Rec.reach(ctx, planned, secondRows)
+func (w *Scheduler) secondFrom(ctx context.Context, left Span) int64 {
+	planned := Span{From: max(left.From, left.To-w.stride.Milliseconds()), To: left.To}
+	from, answered := w.Scanner.Reach(ctx, planned, secondRows)
 	if !answered {
 		from = max(from, left.To-w.Window.Milliseconds())
 	}
@@ -260,8 +247,8 @@ func (w *Watch) secondFrom(ctx context.Context, left Span) int64 {
 	return from
 }
 
-// passOver says that nobody looks at a time any more.
-func (rep *Report) passOver(s Span) {
+// notePassedOver says that nobody looks at a time any more.
+func (rep *ScanReport) notePassedOver(s Span) {
 	rep.PassedOver = append(rep.PassedOver, fmt.Sprintf("what finished from %s to %s: the regions have only its outcomes by now (--keep-finished), and nobody has compared it",
 		time.UnixMilli(s.From).UTC().Format(time.RFC3339), time.UnixMilli(s.To).UTC().Format(time.RFC3339)))
 }

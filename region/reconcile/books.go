@@ -11,13 +11,9 @@ import (
 	"slices"
 
 	"github.com/lockstep-tx/lockstep/region/protocol"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/messages"
 	"github.com/lockstep-tx/lockstep/region/rowdiff"
 )
-
-func escape(s string) string { return url.QueryEscape(s) }
-
-// inspectAtOnce bounds one question to a participant.
-const inspectAtOnce = 500
 
 // asked is a branch that is looked up at a participant.
 type asked struct {
@@ -26,15 +22,15 @@ type asked struct {
 	rest string // of the branch's URL, behind the participant's base
 }
 
-// tier3 compares a region's decisions with what its participants have: barrier rows, books, and the books in themselves.
-func (r *Reconciler) tier3(ctx context.Context, rep *Report, region string, from, to int64, how pass) {
-	parts := r.inspectable(region)
+// CompareBranches compares a region's decisions with what its participants have: barrier rows, books, and the books in themselves.
+func (r *Scanner) CompareBranches(ctx context.Context, rep *ScanReport, region string, from, to int64, how pass) {
+	parts := r.Inspectable(region)
 	seen, begin, horizon := gidSet{}, from, to
 	rep.branches = nil
 	for from < to {
 		rep.pace(ctx)
 		var page FinishedAnswer
-		if err := r.get(ctx, rep, region, fmt.Sprintf("/v1/drift/finished?from=%d&to=%d&list=%t", from, to, len(parts) > 0), &page); err != nil {
+		if err := r.Get(ctx, rep, region, fmt.Sprintf("/v1/drift/finished?from=%d&to=%d&list=%t", from, to, len(parts) > 0), &page); err != nil {
 			rep.skip("decisions of %s: %v", region, err)
 			return
 		}
@@ -49,7 +45,7 @@ func (r *Reconciler) tier3(ctx context.Context, rep *Report, region string, from
 	}
 	rep.setBack()
 	listed := r.compared[region].with(seen, how)
-	for name, endpoint := range r.participants(region) {
+	for name, endpoint := range r.Participants(region) {
 		if !r.answers(ctx, rep, region, name, endpoint) {
 			continue
 		}
@@ -70,7 +66,7 @@ func (r *Reconciler) tier3(ctx context.Context, rep *Report, region string, from
 }
 
 // decisions compares one page of a region's decisions with its participants; seen has those that were, and the postingKey of each branch.
-func (r *Reconciler) decisions(ctx context.Context, rep *Report, region string, parts map[string]string, list []Finished, seen gidSet) {
+func (r *Scanner) decisions(ctx context.Context, rep *ScanReport, region string, parts map[string]string, list []Finished, seen gidSet) {
 	by := map[string][]asked{}
 	for i := range list {
 		tx := &list[i]
@@ -79,7 +75,7 @@ func (r *Reconciler) decisions(ctx context.Context, rep *Report, region string, 
 		}
 		seen.add(tx.Gid)
 		if tx.SlowSince > 0 {
-			rep.slow.join(Span{tx.SlowSince, tx.At + 1})
+			rep.slow.Join(Span{From: tx.SlowSince, To: tx.At + 1})
 		}
 		pending := !tx.Applied && !arrived()
 		if pending {
@@ -94,7 +90,7 @@ func (r *Reconciler) decisions(ctx context.Context, rep *Report, region string, 
 			}
 		}
 	}
-	atOnce := inspectAtOnce
+	atOnce := messages.InspectAtOnce
 	if r.Concurrent {
 		atOnce *= requestsAtOnce
 	}
@@ -111,24 +107,24 @@ func (r *Reconciler) decisions(ctx context.Context, rep *Report, region string, 
 
 // notApplied counts an effect that this region's copies lack; where it was decided long ago, its slot is an alarm (D19). The
 // applier goes on by itself when what keeps it is gone.
-func (r *Reconciler) notApplied(rep *Report, region string, tx *Finished) {
+func (r *Scanner) notApplied(rep *ScanReport, region string, tx *Finished) {
 	if !r.stale(rep, tx.At) {
 		return
 	}
 	f := Finding{Class: Stale, Region: region, Gid: tx.Gid, Slot: tx.Slot,
-		Text: fmt.Sprintf("%s has finished transaction %s as event %d at %d, and it is not applied to the accounts of %s", r.name(tx.Origin), tx.Gid, tx.Seq, tx.At, region)}
-	f.differs(rowdiff.Of("applied", false, true))
-	f.proposes("", unapplied{tx.At})
+		Text: fmt.Sprintf("%s has finished transaction %s as event %d at %d, and it is not applied to the accounts of %s", r.RegionName(tx.Origin), tx.Gid, tx.Seq, tx.At, region)}
+	f.SetDifferences(rowdiff.Of("applied", false, true))
+	f.Propose("", unapplied{tx.At})
 	rep.Findings = append(rep.Findings, f)
 }
 
-func (r *Reconciler) inspect(ctx context.Context, rep *Report, region, name, endpoint string, part []asked) error {
-	got, effects := make([]inspected, len(part)), make([]effects, len(part))
-	questions := slices.Collect(slices.Chunk(part, inspectAtOnce))
-	err := r.overlap(rep, len(questions), func(rep *Report, i int) error {
+func (r *Scanner) inspect(ctx context.Context, rep *ScanReport, region, name, endpoint string, part []asked) error {
+	got, effects := make([]protocol.Inspected, len(part)), make([]messages.Effects, len(part))
+	questions := slices.Collect(slices.Chunk(part, messages.InspectAtOnce))
+	err := r.overlap(rep, len(questions), func(rep *ScanReport, i int) error {
 		found, wanted, err := r.facts(ctx, rep, endpoint, questions[i])
-		copy(got[i*inspectAtOnce:], found)
-		copy(effects[i*inspectAtOnce:], wanted)
+		copy(got[i*messages.InspectAtOnce:], found)
+		copy(effects[i*messages.InspectAtOnce:], wanted)
 		return err
 	})
 	if err != nil {
@@ -136,7 +132,7 @@ func (r *Reconciler) inspect(ctx context.Context, rep *Report, region, name, end
 	}
 	for i := range part {
 		rep.Branches++
-		rep.unreadablePayload(place{region, name}, &part[i], &effects[i])
+		rep.unreadablePayload(messages.Place{Region: region, Participant: name}, &part[i], &effects[i])
 		f := r.judge(region, name, &part[i], &got[i], &effects[i])
 		if f != nil {
 			stands, err := r.byRecord(ctx, rep, region, f)
@@ -147,7 +143,7 @@ func (r *Reconciler) inspect(ctx context.Context, rep *Report, region, name, end
 				rep.open(part[i].tx.At)
 				continue
 			}
-			f.at = part[i].tx.At
+			f.Scan.At = part[i].tx.At
 			rep.Findings = append(rep.Findings, *f)
 		} else if lost, err := r.lostSlot(ctx, rep, region, name, &part[i], &got[i]); err != nil {
 			return err
@@ -160,24 +156,24 @@ func (r *Reconciler) inspect(ctx context.Context, rep *Report, region, name, end
 }
 
 // facts asks a participant what it has of branches, and what their payloads do.
-func (r *Reconciler) facts(ctx context.Context, rep *Report, endpoint string, part []asked) ([]inspected, []effects, error) {
-	question := make([]branchKey, len(part))
+func (r *Scanner) facts(ctx context.Context, rep *ScanReport, endpoint string, part []asked) ([]protocol.Inspected, []messages.Effects, error) {
+	question := make([]messages.BranchKey, len(part))
 	for i, a := range part {
-		question[i] = branchKey{a.tx.Gid, a.b.ID}
+		question[i] = messages.BranchKey{Gid: a.tx.Gid, Branch: a.b.ID}
 	}
 	body, err := json.Marshal(question)
 	if err != nil {
 		return nil, nil, err
 	}
-	raw, _, err := r.call(ctx, rep, http.MethodPost, endpoint+protocol.Inspect, body, nil)
+	raw, _, err := r.Call(ctx, rep, http.MethodPost, endpoint+protocol.Inspect, body, nil)
 	if err != nil {
 		return nil, nil, err
 	}
-	var got []inspected
+	var got []protocol.Inspected
 	if err := json.Unmarshal(raw, &got); err != nil || len(got) != len(part) {
 		return nil, nil, fmt.Errorf("%d answers to %d questions (%v)", len(got), len(part), err)
 	}
-	if slices.ContainsFunc(got, func(in inspected) bool { return in.State() == protocol.Unreadable }) {
+	if slices.ContainsFunc(got, func(in protocol.Inspected) bool { return in.State() == protocol.Unreadable }) {
 		return nil, nil, fmt.Errorf("%s describes the ledger in an unknown form", protocol.Inspect)
 	}
 	want, err := r.effects(ctx, rep, endpoint, part)
@@ -186,13 +182,13 @@ func (r *Reconciler) facts(ctx context.Context, rep *Report, endpoint string, pa
 
 // byRecord says whether a finding of a branch stands by the region's own record of its transaction, and takes back a call that no chain
 // speaks for.
-func (r *Reconciler) byRecord(ctx context.Context, rep *Report, region string, f *Finding) (bool, error) {
+func (r *Scanner) byRecord(ctx context.Context, rep *ScanReport, region string, f *Finding) (bool, error) {
 	if rep.awaitsSettlement(region, f.Gid) {
 		return false, nil
 	}
 	altered, proven, err := r.altered(ctx, rep, region, f.Gid)
 	if err == nil && !altered && !proven {
-		f.unproven()
+		f.MarkUnproven()
 	}
 	return !altered, err
 }
@@ -201,10 +197,10 @@ func (r *Reconciler) byRecord(ctx context.Context, rep *Report, region string, f
 // another region has another one that does. Such a record is no authority over books (tier 2 names and restores it; the books
 // are looked at against what it says then). A record that nobody contradicts stays what it is; proven says whether it is more than that:
 // sound, or trimmed. Where a region does not answer, nobody knows.
-func (r *Reconciler) altered(ctx context.Context, rep *Report, region, gid string) (altered, proven bool, err error) {
-	path := "/v1/drift/row?gid=" + escape(gid)
+func (r *Scanner) altered(ctx context.Context, rep *ScanReport, region, gid string) (altered, proven bool, err error) {
+	path := "/v1/drift/row?gid=" + url.QueryEscape(gid)
 	var own RowAnswer
-	if err := r.get(ctx, rep, region, path, &own); err != nil {
+	if err := r.Get(ctx, rep, region, path, &own); err != nil {
 		return false, false, fmt.Errorf("the record of %q in %s: %w", gid, region, err)
 	}
 	if own.Row == nil || own.Sound || own.Trimmed {
@@ -215,7 +211,7 @@ func (r *Reconciler) altered(ctx context.Context, rep *Report, region, gid strin
 		if other == region {
 			continue
 		}
-		if e := r.get(ctx, rep, other, path, &theirs); e != nil {
+		if e := r.Get(ctx, rep, other, path, &theirs); e != nil {
 			err = errors.Join(err, fmt.Errorf("the record of %q in %s: %w", gid, other, e))
 		} else if theirs.Row != nil && theirs.Sound && !reflect.DeepEqual(own.Row, theirs.Row) {
 			return true, false, nil
@@ -229,7 +225,7 @@ const effectsBytes = 900 << 10
 
 // effects asks what the payloads do to accounts; a participant that has no such question says nothing of any. What is too much for one
 // question is asked in halves; a payload that is refused by itself is told of, for its branch is not compared with it.
-func (r *Reconciler) effects(ctx context.Context, rep *Report, endpoint string, part []asked) ([]effects, error) {
+func (r *Scanner) effects(ctx context.Context, rep *ScanReport, endpoint string, part []asked) ([]messages.Effects, error) {
 	type call struct {
 		Path    string `json:"path"`
 		Payload []byte `json:"payload"`
@@ -242,7 +238,7 @@ func (r *Reconciler) effects(ctx context.Context, rep *Report, endpoint string, 
 	if err != nil {
 		return nil, err
 	}
-	halves := func() ([]effects, error) {
+	halves := func() ([]messages.Effects, error) {
 		first, err := r.effects(ctx, rep, endpoint, part[:len(part)/2])
 		if err != nil {
 			return nil, err
@@ -253,19 +249,19 @@ func (r *Reconciler) effects(ctx context.Context, rep *Report, endpoint string, 
 	if len(body) > effectsBytes && len(part) > 1 {
 		return halves()
 	}
-	raw, status, err := r.call(ctx, rep, http.MethodPost, endpoint+protocol.Effects, body, nil)
+	raw, status, err := r.Call(ctx, rep, http.MethodPost, endpoint+protocol.Effects, body, nil)
 	switch {
 	case status == http.StatusNotFound:
-		return make([]effects, len(part)), nil
+		return make([]messages.Effects, len(part)), nil
 	case status == http.StatusBadRequest && len(part) > 1:
 		return halves()
 	case status == http.StatusBadRequest:
 		rep.notRead("payload of branch %s of %s, %d bytes: %s does not say what it does", part[0].b.ID, part[0].tx.Gid, len(part[0].b.Payload), endpoint)
-		return []effects{{Error: "the participant rejects the request"}}, nil
+		return []messages.Effects{{Error: "the participant rejects the request"}}, nil
 	case err != nil:
 		return nil, err
 	}
-	var got []effects
+	var got []messages.Effects
 	if err := json.Unmarshal(raw, &got); err != nil || len(got) != len(part) {
 		return nil, fmt.Errorf("%d answers to %d payloads (%v)", len(got), len(part), err)
 	}

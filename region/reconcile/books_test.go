@@ -11,6 +11,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/lockstep-tx/lockstep/region/protocol"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/drifttest"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/messages"
 	"github.com/lockstep-tx/lockstep/region/registry"
 )
 
@@ -31,10 +34,10 @@ func TestOnlySoundEntriesAreARepair(t *testing.T) {
 		}
 	}))
 	defer srv.Close()
-	p := newPair(t, 0, 0)
-	r := p.reconciler()
+	p := drifttest.NewPair(t, 0, 0)
+	r := newScanner(p)
 	r.Table = registry.NewTable([]registry.Participant{{Name: "wallets", Endpoints: map[string]string{"east": srv.URL}, Can: &registry.Capabilities{Apply: true}}})
-	rep, err := r.Detect(t.Context(), base, base+1_000_000)
+	rep, err := r.Detect(t.Context(), drifttest.Base, drifttest.Base+1_000_000)
 	if err != nil || rep.Books != 1 || len(rep.Findings) != 4 {
 		t.Fatalf("%+v, %v", rep, err)
 	}
@@ -57,9 +60,9 @@ func TestAPayloadThatIsRefusedIsToldOf(t *testing.T) {
 			http.Error(w, "too much", http.StatusBadRequest)
 			return
 		}
-		out := make([]effects, len(ask))
+		out := make([]messages.Effects, len(ask))
 		for i := range out {
-			out[i] = effects{Known: true, Legs: []posting{{Account: string(ask[i].Payload)}}}
+			out[i] = messages.Effects{Known: true, Legs: []protocol.Effect{{Account: string(ask[i].Payload)}}}
 		}
 		_ = json.NewEncoder(w).Encode(out)
 	}))
@@ -68,8 +71,8 @@ func TestAPayloadThatIsRefusedIsToldOf(t *testing.T) {
 	for i := range 11 {
 		part = append(part, asked{tx: &Finished{Gid: "g"}, b: &FinishedBranch{ID: strconv.Itoa(i), Payload: fmt.Appendf(nil, "p%d", i)}})
 	}
-	rep := &Report{}
-	got, err := (&Reconciler{}).effects(t.Context(), rep, srv.URL, part)
+	rep := &ScanReport{}
+	got, err := (&Scanner{}).effects(t.Context(), rep, srv.URL, part)
 	if err != nil || len(got) != len(part) || len(rep.Unread) != 1 || !strings.Contains(rep.Unread[0], "branch 5 of g") {
 		t.Fatalf("%+v, %v, not read: %q", got, err, rep.Unread)
 	}

@@ -14,7 +14,7 @@ import (
 // This file names the fields in which a participant's rows of a branch differ from the decision and the payload.
 
 // endState is the state that the decision requires of a hold.
-func (c *case3) endState() string {
+func (c *branchCase) endState() string {
 	if c.tx.Commit {
 		return "posted"
 	}
@@ -22,7 +22,7 @@ func (c *case3) endState() string {
 }
 
 // entryProblem says why a branch has no effect behind its barrier row.
-func (c *case3) entryProblem() string {
+func (c *branchCase) entryProblem() string {
 	switch {
 	case c.in.Books != nil && c.in.Books.Damaged != nil:
 		return "its entry was altered"
@@ -33,7 +33,7 @@ func (c *case3) entryProblem() string {
 }
 
 // compareBranch shows a participant's rows beside the decision and the payload's effects.
-func (c *case3) compareBranch(f *Finding) {
+func (c *branchCase) compareBranch(f *Finding) {
 	actual := map[string]any{"confirmed": c.confirmed, "cancelled": c.cancelled}
 	expected := map[string]any{"confirmed": c.tx.Commit, "cancelled": !c.tx.Commit}
 	if books := c.in.Books; books != nil {
@@ -43,16 +43,16 @@ func (c *case3) compareBranch(f *Finding) {
 		}
 		if d := books.Damaged; d != nil {
 			if actual["state"] = d.State; c.tx.Commit {
-				actual["postings"] = []posting{d.Effect}
+				actual["postings"] = []protocol.Effect{d.Effect}
 			}
 		}
 	}
-	f.compare("", actual, expected, "the transaction's decision")
+	f.SetComparison("", actual, expected, "the transaction's decision")
 	found := append(c.entryDifferences(), barrierDifferences(c.tx.Commit, c.in.Ops)...)
 	if f.Class == NeverTried {
 		found = append(found, rowdiff.Lost("barrier (try row)"))
 	}
-	f.differs(found...)
+	f.SetDifferences(found...)
 }
 
 func barrierDifferences(commit bool, ops map[string]string) (found []rowdiff.Difference) {
@@ -69,7 +69,7 @@ func barrierDifferences(commit bool, ops map[string]string) (found []rowdiff.Dif
 	return found
 }
 
-func (c *case3) entryDifferences() []rowdiff.Difference {
+func (c *branchCase) entryDifferences() []rowdiff.Difference {
 	switch b := c.in.Books; {
 	case b == nil, b.State == "" && !c.tx.Commit:
 		return nil
@@ -90,7 +90,7 @@ func (c *case3) entryDifferences() []rowdiff.Difference {
 }
 
 // damageOf compares an altered row with the journal. The row's time and risk epoch have no second record, so only its checksum shows their change.
-func (c *case3) damageOf(d *protocol.DamagedEntry) (found []rowdiff.Difference) {
+func (c *branchCase) damageOf(d *protocol.DamagedEntry) (found []rowdiff.Difference) {
 	const table = "lockstep_entry"
 	if len(c.want.Legs) == 1 {
 		found = rowdiff.Values(table, d.Effect, c.want.Legs[0])
@@ -117,7 +117,7 @@ func (c *case3) damageOf(d *protocol.DamagedEntry) (found []rowdiff.Difference) 
 }
 
 // postingDifferences compares a ledger's transfer and its two entries with the one side that the payload names.
-func postingDifferences(b *booked, want posting) (found []rowdiff.Difference) {
+func postingDifferences(b *protocol.Books, want protocol.Effect) (found []rowdiff.Difference) {
 	if len(b.Legs) != 1 || len(b.Entries) != 2 {
 		return rowdiff.Values("", map[string]int{"transfers": len(b.Legs), "entries": len(b.Entries)}, map[string]int{"transfers": 1, "entries": 2})
 	}
@@ -134,7 +134,7 @@ func postingDifferences(b *booked, want posting) (found []rowdiff.Difference) {
 		if e.Debit {
 			side, account = "debit", expected.Debit
 		}
-		found = append(found, rowdiff.Values(side+" entry", e, posting{Account: account, Amount: want.Amount, Currency: want.Currency, Debit: e.Debit})...)
+		found = append(found, rowdiff.Values(side+" entry", e, protocol.Effect{Account: account, Amount: want.Amount, Currency: want.Currency, Debit: e.Debit})...)
 	}
 	if b.Entries[0].Debit == b.Entries[1].Debit {
 		found = append(found, rowdiff.Of("entry.debit", fmt.Sprint(b.Entries[0].Debit, " in both"), "true in one"))

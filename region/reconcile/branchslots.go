@@ -5,13 +5,14 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/lockstep-tx/lockstep/region/protocol"
 	"github.com/lockstep-tx/lockstep/region/rowdiff"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
 // lostSlot returns a finding if an ended branch is not recorded under its account's slot, and otherwise nil.
 // A handover would leave that branch behind, and the new home would accept a late try in spite of its cancel.
-func (r *Reconciler) lostSlot(ctx context.Context, rep *Report, region, name string, a *asked, in *inspected) (*Finding, error) {
+func (r *Scanner) lostSlot(ctx context.Context, rep *ScanReport, region, name string, a *asked, in *protocol.Inspected) (*Finding, error) {
 	// A failover's tombstone names no account, and a settlement has only the transaction's slot.
 	if in.Slots == nil || in.Forgotten || in.Ops["try"] == "fence" || slices.Contains(in.Slots, a.tx.Slot) {
 		return nil, nil
@@ -24,21 +25,21 @@ func (r *Reconciler) lostSlot(ctx context.Context, rep *Report, region, name str
 	if own := r.Table.Account(a.b.URL, "", a.b.Payload); own != "" && in.Ops["cancel"] != "" && slices.Contains(in.Slots, slot.Of(own)) {
 		return nil, nil
 	}
-	var record RowAnswer
-	if err := r.get(ctx, rep, region, "/v1/drift/row?gid="+escape(a.tx.Gid), &record); err != nil {
+	record, err := r.Row(ctx, rep, region, a.tx.Gid)
+	if err != nil {
 		return nil, fmt.Errorf("the record of %q in %s: %w", a.tx.Gid, region, err)
 	}
 	// Participants record no slots before the deployment has an arbiter. An altered record proves no account.
 	if record.Row == nil || !record.Sound || slot.Epoch(record.Row.DecisionEpoch) <= slot.FirstEpoch {
 		return nil, nil
 	}
-	f := &Finding{Class: RowMissing, Region: region, Participant: name, Gid: a.tx.Gid, Branch: a.b.ID, Account: account, Slot: a.tx.Slot, at: a.tx.At,
+	f := &Finding{Class: RowMissing, Region: region, Participant: name, Gid: a.tx.Gid, Branch: a.b.ID, Account: account, Slot: a.tx.Slot, Scan: scanNotes{At: a.tx.At},
 		Text: fmt.Sprintf("lockstep_touched does not list the branch under slot %d, so a handover would leave it behind", slot.Of(account))}
 	recorded := rowdiff.Missing
 	if len(in.Slots) > 0 {
 		recorded = fmt.Sprint(in.Slots[0])
 	}
-	f.differs(rowdiff.Of("lockstep_touched.slot", recorded, slot.Of(account)))
+	f.SetDifferences(rowdiff.Of("lockstep_touched.slot", recorded, slot.Of(account)))
 	// If the slot has moved without the cancel, a repair in this region would hide that from later scans.
 	if home := r.Owners[slot.Of(account)].Region; home != region && in.Ops["cancel"] != "" {
 		there, _, err := r.facts(ctx, rep, r.Table.Named(name).Endpoints[home], []asked{*a})
@@ -55,13 +56,13 @@ func (r *Reconciler) lostSlot(ctx context.Context, rep *Report, region, name str
 			return f, nil
 		}
 	}
-	f.proposes("record the branch's slot again", map[string]string{"what": "slot", "gid": f.Gid, "branch": f.Branch, "account": account})
+	f.Propose("record the branch's slot again", map[string]string{"what": "slot", "gid": f.Gid, "branch": f.Branch, "account": account})
 	return f, nil
 }
 
 // isReleasedStray reports whether a cancelled branch is recorded under the slot of the account that its entry names.
 // If the transaction names another account, a client has tried the branch for the wrong one, and no row was lost.
 // A late try for the transaction's account would be released as a stray hold too.
-func isReleasedStray(in *inspected) bool {
+func isReleasedStray(in *protocol.Inspected) bool {
 	return in.Ops["cancel"] != "" && in.Books != nil && in.Books.Account != "" && slices.Contains(in.Slots, slot.Of(in.Books.Account))
 }

@@ -123,7 +123,7 @@ func read(ctx context.Context, a *arbiter.Arbiter, key string, into any) (rev in
 }
 
 // load reads the checkpoint and the heads. The heads are read first: older ones do no harm.
-func (w *Watch) load(ctx context.Context) error {
+func (w *Scheduler) load(ctx context.Context) error {
 	h := heads{by: map[string]*journal.Heads{}}
 	var err error
 	if h.rev, err = read(ctx, w.Arbiter, path.Join(w.Name, headsKey), &h.by); err != nil {
@@ -158,7 +158,7 @@ func (w *Watch) load(ctx context.Context) error {
 }
 
 // put writes a checkpoint, now and then with the heads that belong to it: both or neither.
-func (w *Watch) put(ctx context.Context, next Checkpoint) error {
+func (w *Scheduler) put(ctx context.Context, next Checkpoint) error {
 	with := w.heads.by
 	// The next watch compares again what has finished since the stored heads, so that must not expire.
 	if time.Since(w.heads.saved) < headsEvery && w.heads.saved.UnixMilli() > w.kept+2*headsEvery.Milliseconds() {

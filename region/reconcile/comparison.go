@@ -20,8 +20,8 @@ type Comparison struct {
 	Source string `json:"source"`
 }
 
-// differs replaces the finding's differences.
-func (f *Finding) differs(found ...rowdiff.Difference) {
+// SetDifferences replaces the finding's differences.
+func (f *Finding) SetDifferences(found ...rowdiff.Difference) {
 	f.Differences = slices.Clone(found[:min(len(found), rowdiff.MaxListed)])
 }
 
@@ -33,8 +33,8 @@ func (f *Finding) Describe() string {
 	return f.Text + " [" + rowdiff.Join(f.Differences) + "]"
 }
 
-// compare sets the finding's comparison, and its differences from that. A record that cannot be encoded is shown as the error.
-func (f *Finding) compare(name string, actual, expected any, source string) {
+// SetComparison sets the finding's comparison, and its differences from that. A record that cannot be encoded is shown as the error.
+func (f *Finding) SetComparison(name string, actual, expected any, source string) {
 	encode := func(record any) json.RawMessage {
 		raw, err := json.Marshal(record)
 		if err != nil {
@@ -43,7 +43,7 @@ func (f *Finding) compare(name string, actual, expected any, source string) {
 		return raw
 	}
 	f.Comparison = &Comparison{encode(actual), encode(expected), source}
-	f.differs(rowdiff.JSON(name, string(f.Comparison.Actual), string(f.Comparison.Expected))...)
+	f.SetDifferences(rowdiff.JSON(name, string(f.Comparison.Actual), string(f.Comparison.Expected))...)
 }
 
 // journalRecord leaves out a row's bodies. It returns nil for a missing row.
@@ -71,12 +71,12 @@ func (all regionDigests) compareDigests(f *Finding, home string) {
 		return map[string]any{"valid": d.trusted(), "opening_checksum": d.Opening, "state_checksum": d.Settled, "postings_checksum": d.Posted}
 	}
 	if local != nil && local.Want != "" {
-		f.compare("row", asJSON(local.Row), asJSON(local.Want), "the account's postings")
+		f.SetComparison("row", asJSON(local.Row), asJSON(local.Want), "the account's postings")
 	} else if from := all.source(f, home); from != "" {
-		f.compare("lockstep_account", record(local), record(all[from][f.Account]), "region "+from)
+		f.SetComparison("lockstep_account", record(local), record(all[from][f.Account]), "region "+from)
 	}
 	if len(named) > 0 {
-		f.differs(named...)
+		f.SetDifferences(named...)
 	}
 }
 

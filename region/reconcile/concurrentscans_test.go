@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/lockstep-tx/lockstep/region/arbiter/arbitertest"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/drifttest"
 )
 
 func TestScansThatStoreTheSameFindingsAtOnceAllSucceed(t *testing.T) {
@@ -20,7 +21,7 @@ func TestScansThatStoreTheSameFindingsAtOnceAllSucceed(t *testing.T) {
 	var scans errgroup.Group
 	for i := range 4 {
 		scans.Go(func() error {
-			saved, err := Save(t.Context(), a, slices.Clone(found), time.UnixMilli(base+int64(i)))
+			saved, err := Save(t.Context(), a, slices.Clone(found), time.UnixMilli(drifttest.Base+int64(i)))
 			if err == nil && len(saved) != len(found) {
 				return fmt.Errorf("scan %d returned %d findings", i, len(saved))
 			}
@@ -38,7 +39,7 @@ func TestScansThatStoreTheSameFindingsAtOnceAllSucceed(t *testing.T) {
 func TestARepairIsRecordedAlthoughAScanHasRewrittenItsFinding(t *testing.T) {
 	a, _ := arbitertest.Start(t)
 	for meanwhile, want := range map[string]string{string(Open): string(Repaired), string(Repaired): string(Repaired), string(Accepted): string(Accepted)} {
-		saved, err := Save(t.Context(), a, []Finding{{Class: AmountAltered, Region: "west", Account: meanwhile, Repair: "set the counters"}}, time.UnixMilli(base))
+		saved, err := Save(t.Context(), a, []Finding{{Class: AmountAltered, Region: "west", Account: meanwhile, Repair: "set the counters"}}, time.UnixMilli(drifttest.Base))
 		if err != nil {
 			t.Fatal(err)
 		}

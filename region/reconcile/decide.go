@@ -74,7 +74,7 @@ func (f *Finding) Allows(what string) error {
 }
 
 // Decide does what a person has decided of a quarantined finding, and writes it down. It may be repeated after an error.
-func (r *Reconciler) Decide(ctx context.Context, a *arbiter.Arbiter, f *Finding, d Decision) error {
+func (r *Repairer) Decide(ctx context.Context, a *arbiter.Arbiter, f *Finding, d Decision) error {
 	if err := f.Allows(d.What); err != nil {
 		return err
 	}
@@ -114,7 +114,7 @@ func (r *Reconciler) Decide(ctx context.Context, a *arbiter.Arbiter, f *Finding,
 }
 
 // asDecided makes the call that the record's decision asks for: of a commit that was never tried, or of an abort that may still hold.
-func (r *Reconciler) asDecided(ctx context.Context, f *Finding) (string, error) {
+func (r *Repairer) asDecided(ctx context.Context, f *Finding) (string, error) {
 	var e struct {
 		Resend resend `json:"resend"`
 	}
@@ -132,8 +132,8 @@ func (r *Reconciler) asDecided(ctx context.Context, f *Finding) (string, error) 
 
 // end ends a hold by its name: first at the barrier, so that no late call can end it otherwise, then in the books where the
 // barrier had no try and ran nothing.
-func (r *Reconciler) end(ctx context.Context, f *Finding, op string) (string, error) {
-	endpoint := r.participants(f.Region)[f.Participant]
+func (r *Repairer) end(ctx context.Context, f *Finding, op string) (string, error) {
+	endpoint := r.Participants(f.Region)[f.Participant]
 	if endpoint == "" {
 		return "", fmt.Errorf("participant %s has no endpoint in %s", f.Participant, f.Region)
 	}

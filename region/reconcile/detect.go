@@ -6,7 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
-	"net/http"
+	"net/url"
 	"reflect"
 	"slices"
 	"strings"
@@ -15,88 +15,66 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/region/journal"
 	"github.com/lockstep-tx/lockstep/region/protocol"
-	"github.com/lockstep-tx/lockstep/region/registry"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/messages"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/remote"
 	"github.com/lockstep-tx/lockstep/region/rowdiff"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
-// Asker asks a region's coordinators.
-type Asker interface {
-	Get(ctx context.Context, region, path string) ([]byte, error)
-	Post(ctx context.Context, region, path string, body []byte) ([]byte, error)
+// Charge implements remote.Meter.
+func (rep *ScanReport) Charge(bytes int, waited time.Duration) {
+	rep.Bytes += bytes
+	rep.waited += waited
 }
 
-// Reconciler compares and repairs. Safe for one use at a time.
-type Reconciler struct {
-	Ask Asker
-	// HTTP calls participants; nil is http.DefaultClient.
-	HTTP *http.Client
-	// Regions by index, from 1 on: Regions[0] has index 1.
-	Regions []string
-	Table   *registry.Table
-	Owners  *slot.Map
-	// ReadOwners returns the current owners, for the comparison of fence rows. If it is nil, Owners is used.
+// Scanner compares, and is safe for one use at a time. reconcile.Reconciler documents its settings.
+type Scanner struct {
+	remote.Client
+	Owners     *slot.Map
 	ReadOwners func(context.Context) (*slot.Map, error)
-	// Excluded names the participants that are not compared.
-	Excluded []string
-	// StaleAfter is how long an event may be on its way to another region before that is a finding; 0 for ever.
-	StaleAfter time.Duration
-	// JournalsReach, if not 0, is how far back the journals have whole records. Detect compares them only that far, and says so.
-	JournalsReach time.Duration
-	// Moving is how long the records of a slot that moves may be in no region's store: the old owner has removed them, and the new one
-	// still reads them in. What nobody drives is asked for again after it. Defaults to 2 s.
-	Moving time.Duration
-	// Concurrent compares the regions' participants at the same time. Ask and HTTP must then be safe for concurrent use.
-	// A Watch sets it itself.
-	Concurrent bool
-	// Incremental makes Detect compare only the replicated accounts with entries since its window began, and skip their invariants.
-	Incremental bool
-	// AwaitReplicas is how long Detect waits for replicas whose postings differ from their home's, before it reports them. 0 ignores them.
-	AwaitReplicas time.Duration
-	// SettledTo returns a Unix time in milliseconds such that every transaction decided before it has finished, or 0 if it cannot tell.
-	// A Watch needs it to tell a lost posting from a half-posted transaction. If it is nil, no transaction is taken to be half posted.
-	SettledTo func(context.Context) int64
-	// Audit is told of a finding that ends by itself, before it is closed; nil for nobody.
-	Audit func(ctx context.Context, text, id string) error
+	SettledTo  func(context.Context) int64
+	Audit      func(ctx context.Context, text, id string) error
 
-	looked looked
+	StaleAfter, JournalsReach, Moving, AwaitReplicas time.Duration
+	Concurrent, Incremental                          bool
+
 	// compared has, by region, the gids that a watch's latest windows have found in the journal. It may be nil.
 	compared map[string]*recentGids
-	// distances has the network's delay to each region and to each participant's host. It may be nil.
-	distances map[string]time.Duration
-	// silence is nil unless the distances were measured.
-	silence *silence
-	// byIndex are all regions where some are left out.
-	byIndex []string
-	removed []string
+	looked   looked
 }
 
-// LeaveOut has regions not asked any more, for they are lost for good: without it all that they should answer waits for them.
-func (r *Reconciler) LeaveOut(regions ...string) error {
-	for _, name := range regions {
-		if !slices.Contains(r.Regions, name) {
-			return fmt.Errorf("region %q is none of %s", name, strings.Join(r.Regions, ", "))
-		}
-	}
-	if r.byIndex == nil {
-		r.byIndex = r.Regions
-	}
-	r.Regions = slices.DeleteFunc(slices.Clone(r.Regions), func(name string) bool { return slices.Contains(regions, name) })
-	if len(r.Regions) == 0 {
-		return fmt.Errorf("no region is left to ask")
-	}
-	return nil
+// fork returns a scanner with the same settings, for a separate scan that ends at a time.
+func (r *Scanner) fork(before int64) *Scanner {
+	other := *r
+	other.looked = newLooked(before)
+	return &other
 }
 
-// leftOut are the regions that are not asked.
-func (r *Reconciler) leftOut() (out []string) {
-	for _, name := range r.byIndex {
-		if !slices.Contains(r.Regions, name) && !slices.Contains(r.removed, name) {
-			out = append(out, name)
-		}
+// rescan returns the findings of an earlier period. It fails if any part could not be compared.
+func (r *Scanner) rescan(ctx context.Context, from, to int64) ([]Finding, error) {
+	rep, err := r.Scan(ctx, from, to, secondPass, pacer{})
+	if err == nil && len(rep.Skipped) > 0 {
+		err = fmt.Errorf("not everything could be scanned: %s", rep.Skipped[0])
 	}
-	return out
+	return rep.Findings, err
 }
+
+// newReport starts the report of a scan that ends at horizon.
+func newReport(horizon int64, paced pacer) *ScanReport {
+	return &ScanReport{horizon: horizon, pacer: paced}
+}
+
+// Waited returns the time in which the scan did no work.
+func (rep *ScanReport) Waited() time.Duration { return rep.waited }
+
+// Slept returns the part of Waited in which the scan rested between pages.
+func (rep *ScanReport) Slept() time.Duration { return rep.pacer.slept }
+
+// Unjudged returns the period that must be compared again.
+func (rep *ScanReport) Unjudged() Span { return rep.unjudged }
+
+// Slow returns the period that covers the lives of slow transactions.
+func (rep *ScanReport) Slow() Span { return rep.slow }
 
 // pass is what a look is for: one on demand looks at everything. A watch's first one leaves whole books out, which it checks beside. One
 // that repeats a window leaves out all that is of no window, and the second pass also the topics, which would be read from that time on.
@@ -116,8 +94,8 @@ const (
 // first says whether a look is the first at its window: it has what is of no window too.
 func (p pass) first() bool { return p <= firstPass }
 
-// Report is what a run has looked at: one that has looked at nothing has found nothing.
-type Report struct {
+// ScanReport is what a run has looked at: one that has looked at nothing has found nothing.
+type ScanReport struct {
 	Findings []Finding `json:"findings"`
 	// Chains compared (tier 1), slots whose sums were compared (tier 2), and their transactions, branches and participants'
 	// books (tier 3).
@@ -153,33 +131,31 @@ type Report struct {
 	horizon int64 // the end of the window
 	waited  time.Duration
 	pacer   pacer
-	// historyRows is the most that a whole audit has reported.
+	// HistoryRows is the most that a whole audit has reported.
 	historyRows int64
-	// checkpointFailed means that another watch has replaced the checkpoint during the scan.
-	checkpointFailed bool
-	now              int64 // unix ms, to tell what has been on its way for long; 0: nothing has
+	now         int64 // unix ms, to tell what has been on its way for long; 0: nothing has
 	// unjudged is when those finished that were not judged: they are to be looked at again.
 	unjudged Span
-	// slow covers the lives of the transactions that took longer than finishTime.
+	// slow covers the lives of the transactions that took longer than FinishTime.
 	slow     Span
 	branches map[string][]branchSeen // of one region, by participant
 }
 
 // Detect looks for drift among transactions that finished in [from, to) (unix ms). What is not reachable is skipped and
 // said so.
-func (r *Reconciler) Detect(ctx context.Context, from, to int64) (*Report, error) {
-	return r.detect(ctx, from, to, onDemand, pacer{})
+func (r *Scanner) Detect(ctx context.Context, from, to int64) (*ScanReport, error) {
+	return r.Scan(ctx, from, to, onDemand, pacer{})
 }
 
-func (r *Reconciler) detect(ctx context.Context, from, to int64, how pass, paced pacer) (*Report, error) {
+func (r *Scanner) Scan(ctx context.Context, from, to int64, how pass, paced pacer) (*ScanReport, error) {
 	to = closed(from, to)
-	rep := &Report{horizon: to, LeftOut: r.leftOut(), Behind: !how.first(), pacer: paced}
+	rep := &ScanReport{horizon: to, LeftOut: r.LeftOut(), Behind: !how.first(), pacer: paced}
 	if how.first() || how == againPass { // else it may have come late just now
 		rep.now = time.Now().UnixMilli()
 	}
 	r.looked = newLooked(to)
-	heads := r.tier1(ctx, rep)
-	if err := r.tier2(ctx, rep, heads, from, to); err != nil {
+	heads := r.CompareHeads(ctx, rep)
+	if err := r.CompareJournals(ctx, rep, heads, from, to); err != nil {
 		return rep, err
 	}
 	r.settlements(ctx, rep, slices.Sorted(maps.Keys(heads)))
@@ -187,19 +163,19 @@ func (r *Reconciler) detect(ctx context.Context, from, to int64, how pass, paced
 		r.ownEnds(ctx, rep, heads)
 	}
 	if how != secondPass && how != quickPass {
-		r.outboxes(ctx, rep, from, to)
+		r.CompareOutboxes(ctx, rep, from, to)
 	}
-	r.perRegion(rep, func(r *Reconciler, rep *Report, region string) {
+	r.perRegion(rep, func(r *Scanner, rep *ScanReport, region string) {
 		r.unread(rep, region)
-		r.tier3(ctx, rep, region, from, to, how)
+		r.CompareBranches(ctx, rep, region, from, to, how)
 	})
 	if how.first() && how != quickPass { // it is of no window
-		r.forgotten(ctx, rep)
+		r.FindUndriven(ctx, rep)
 	}
 	if how == onDemand {
 		r.compareStates(ctx, rep, from)
 	}
-	rep.doubtful()
+	rep.NoteLeftOut()
 	rep.distinct()
 	if how == onDemand && !r.Incremental {
 		r.looked.found = map[string]bool{}
@@ -211,7 +187,7 @@ func (r *Reconciler) detect(ctx context.Context, from, to int64, how pass, paced
 }
 
 // distinct leaves one of each finding.
-func (rep *Report) distinct() {
+func (rep *ScanReport) distinct() {
 	seen := map[string]bool{}
 	for i := range rep.Findings {
 		rep.Findings[i].identify()
@@ -223,22 +199,8 @@ func (rep *Report) distinct() {
 	})
 }
 
-func (r *Reconciler) get(ctx context.Context, rep *Report, region, path string, out any) error {
-	defer r.discount(rep, region, time.Now())
-	raw, err := r.Ask.Get(ctx, region, path)
-	rep.Bytes += len(raw)
-	if err != nil {
-		return err
-	}
-	if b, ok := out.(*[]byte); ok {
-		*b = raw
-		return nil
-	}
-	return json.Unmarshal(raw, out)
-}
-
-// doubtful says of holds that nobody knows who was not asked: the transaction may be a lost region's.
-func (rep *Report) doubtful() {
+// NoteLeftOut says of holds that nobody knows who was not asked: the transaction may be a lost region's.
+func (rep *ScanReport) NoteLeftOut() {
 	for i := range rep.Findings {
 		f := &rep.Findings[i]
 		if len(rep.LeftOut) > 0 && f.Participant != "" && (f.Class == PhantomHold || f.Class == TxMissing) {
@@ -248,36 +210,36 @@ func (rep *Report) doubtful() {
 }
 
 // open counts what finished at a time (unix ms) and is on its way.
-func (rep *Report) open(at int64) {
+func (rep *ScanReport) open(at int64) {
 	rep.Open++
-	rep.unjudged.add(at)
+	rep.unjudged.Add(at)
 }
 
 // stale says whether what finished at a time and has not come is a finding; it is on its way else. It is to be looked at again in
 // either case.
-func (r *Reconciler) stale(rep *Report, at int64) bool {
+func (r *Scanner) stale(rep *ScanReport, at int64) bool {
 	if r.StaleAfter == 0 || rep.now-at < r.StaleAfter.Milliseconds() {
 		rep.open(at)
 		return false
 	}
-	rep.unjudged.add(at)
+	rep.unjudged.Add(at)
 	return true
 }
 
-func (rep *Report) skip(format string, args ...any) {
+func (rep *ScanReport) skip(format string, args ...any) {
 	rep.Skipped = append(rep.Skipped, fmt.Sprintf(format, args...))
 }
 
 // chainKey names a chain.
 type chainKey struct{ origin, slot int }
 
-// tier1 compares the heads of chains: where two journals stand at the same number, they must have the same chain.
-func (r *Reconciler) tier1(ctx context.Context, rep *Report) map[string]map[chainKey]HeadAnswer {
+// CompareHeads compares the heads of chains: where two journals stand at the same number, they must have the same chain.
+func (r *Scanner) CompareHeads(ctx context.Context, rep *ScanReport) map[string]map[chainKey]HeadAnswer {
 	heads := map[string]map[chainKey]HeadAnswer{}
 	for _, region := range r.Regions {
 		var raw []byte
-		err := r.get(ctx, rep, region, "/v1/drift/heads", &raw)
-		if err == nil && len(raw)%headBytes != 0 {
+		err := r.Get(ctx, rep, region, "/v1/drift/heads", &raw)
+		if err == nil && len(raw)%messages.HeadBytes != 0 {
 			err = fmt.Errorf("%d bytes are no heads", len(raw))
 		}
 		if err != nil {
@@ -285,7 +247,7 @@ func (r *Reconciler) tier1(ctx context.Context, rep *Report) map[string]map[chai
 			continue
 		}
 		heads[region] = map[chainKey]HeadAnswer{}
-		for _, h := range decodeHeads(raw) {
+		for _, h := range messages.DecodeHeads(raw) {
 			heads[region][chainKey{h.Origin, h.Slot}] = h
 		}
 	}
@@ -295,7 +257,7 @@ func (r *Reconciler) tier1(ctx context.Context, rep *Report) map[string]map[chai
 				continue
 			}
 			for key, theirs := range own {
-				if r.name(key.origin) == origin {
+				if r.RegionName(key.origin) == origin {
 					rep.chain(region, origin, key, have[key], theirs)
 				}
 			}
@@ -305,7 +267,7 @@ func (r *Reconciler) tier1(ctx context.Context, rep *Report) map[string]map[chai
 }
 
 // chain compares a region's head of a chain with its origin's.
-func (rep *Report) chain(region, origin string, key chainKey, here, there HeadAnswer) {
+func (rep *ScanReport) chain(region, origin string, key chainKey, here, there HeadAnswer) {
 	if here.Seq != there.Seq {
 		rep.ChainsMoving++ // the heads of different events tell nothing
 		return
@@ -318,19 +280,8 @@ func (rep *Report) chain(region, origin string, key chainKey, here, there HeadAn
 	}
 }
 
-func (r *Reconciler) name(index int) string {
-	all := r.Regions
-	if r.byIndex != nil {
-		all = r.byIndex
-	}
-	if index < 1 || index > len(all) {
-		return ""
-	}
-	return all[index-1]
-}
-
-// tier2 compares the journals: sums by slot, then the slot's fingerprints, then the record.
-func (r *Reconciler) tier2(ctx context.Context, rep *Report, heads map[string]map[chainKey]HeadAnswer, from, to int64) error {
+// CompareJournals compares the journals: sums by slot, then the slot's fingerprints, then the record.
+func (r *Scanner) CompareJournals(ctx context.Context, rep *ScanReport, heads map[string]map[chainKey]HeadAnswer, from, to int64) error {
 	if oldest := time.Now().Add(-r.JournalsReach).UnixMilli(); r.JournalsReach > 0 && from < oldest {
 		rep.Partial = append(rep.Partial, fmt.Sprintf("the journals' records older than %v, because of --keep-finished", r.JournalsReach))
 		if from = oldest; from >= to {
@@ -341,7 +292,7 @@ func (r *Reconciler) tier2(ctx context.Context, rep *Report, heads map[string]ma
 	var have []string
 	for _, region := range r.Regions {
 		var raw []byte
-		if err := r.get(ctx, rep, region, fmt.Sprintf("/v1/drift/sums?from=%d&to=%d", from, to), &raw); err != nil || len(raw) != slot.Count*journal.SumBytes {
+		if err := r.Get(ctx, rep, region, fmt.Sprintf("/v1/drift/sums?from=%d&to=%d", from, to), &raw); err != nil || len(raw) != slot.Count*journal.SumBytes {
 			rep.skip("journal of %s: %v", region, err)
 			continue
 		}
@@ -367,11 +318,11 @@ func (r *Reconciler) tier2(ctx context.Context, rep *Report, heads map[string]ma
 }
 
 // drill finds the records of a slot that differ between two regions.
-func (r *Reconciler) drill(ctx context.Context, rep *Report, heads map[string]map[chainKey]HeadAnswer, a, b string, n int, from, to int64) error {
+func (r *Scanner) drill(ctx context.Context, rep *ScanReport, heads map[string]map[chainKey]HeadAnswer, a, b string, n int, from, to int64) error {
 	prints := map[string]map[string]string{}
 	for _, region := range []string{a, b} {
 		m := map[string]string{}
-		if err := r.get(ctx, rep, region, fmt.Sprintf("/v1/drift/prints?slot=%d&from=%d&to=%d", n, from, to), &m); err != nil {
+		if err := r.Get(ctx, rep, region, fmt.Sprintf("/v1/drift/prints?slot=%d&from=%d&to=%d", n, from, to), &m); err != nil {
 			return fmt.Errorf("fingerprints of slot %d in %s: %w", n, region, err)
 		}
 		prints[region] = m
@@ -388,7 +339,7 @@ func (r *Reconciler) drill(ctx context.Context, rep *Report, heads map[string]ma
 		}
 	}
 	slices.Sort(gids)
-	return r.overlap(rep, len(gids), func(rep *Report, i int) error {
+	return r.overlap(rep, len(gids), func(rep *ScanReport, i int) error {
 		f, err := r.differ(ctx, rep, heads, a, b, gids[i])
 		if err == nil && f != nil {
 			rep.Findings = append(rep.Findings, *f)
@@ -398,10 +349,10 @@ func (r *Reconciler) drill(ctx context.Context, rep *Report, heads map[string]ma
 }
 
 // differ judges one record that two regions have differently.
-func (r *Reconciler) differ(ctx context.Context, rep *Report, heads map[string]map[chainKey]HeadAnswer, a, b, gid string) (*Finding, error) {
+func (r *Scanner) differ(ctx context.Context, rep *ScanReport, heads map[string]map[chainKey]HeadAnswer, a, b, gid string) (*Finding, error) {
 	var rows [2]RowAnswer
 	for i, region := range []string{a, b} {
-		if err := r.get(ctx, rep, region, "/v1/drift/row?gid="+escape(gid), &rows[i]); err != nil {
+		if err := r.Get(ctx, rep, region, "/v1/drift/row?gid="+url.QueryEscape(gid), &rows[i]); err != nil {
 			return nil, fmt.Errorf("record of %q in %s: %w", gid, region, err)
 		}
 	}
@@ -417,10 +368,10 @@ func (r *Reconciler) differ(ctx context.Context, rep *Report, heads map[string]m
 		origin := slot.Epoch(other.Row.FinishEpoch).Region()
 		h := heads[region][chainKey{origin, other.Row.Slot}]
 		switch {
-		case r.name(origin) == region:
+		case r.RegionName(origin) == region:
 			// No region lags behind itself: what another has it had before. It is asked again, for it may have been asked first.
-			var again RowAnswer
-			if err := r.get(ctx, rep, region, "/v1/drift/row?gid="+escape(gid), &again); err != nil {
+			again, err := r.Row(ctx, rep, region, gid)
+			if err != nil {
 				return nil, fmt.Errorf("record of %q in %s: %w", gid, region, err)
 			}
 			if again.Row != nil && again.Row.Finish.Seq > 0 {
@@ -430,10 +381,10 @@ func (r *Reconciler) differ(ctx context.Context, rep *Report, heads map[string]m
 		case h.Seq < other.Row.Finish.Seq && !arrived():
 			return r.onItsWay(rep, region, origin, other.Row, h.Seq), nil
 		}
-		f := &Finding{Class: EventMissing, Region: region, Gid: gid, Slot: other.Row.Slot, at: other.Row.FinishedAt,
-			Text: fmt.Sprintf("%s has passed event %d of %s in slot %d and has no record of it", region, other.Row.Finish.Seq, r.name(origin), other.Row.Slot)}
-		f.compare("journal", nil, journalRecord(other.Row), "region "+[]string{a, b}[1-i])
-		if r.name(origin) == region {
+		f := &Finding{Class: EventMissing, Region: region, Gid: gid, Slot: other.Row.Slot, Scan: scanNotes{At: other.Row.FinishedAt},
+			Text: fmt.Sprintf("%s has passed event %d of %s in slot %d and has no record of it", region, other.Row.Finish.Seq, r.RegionName(origin), other.Row.Slot)}
+		f.SetComparison("journal", nil, journalRecord(other.Row), "region "+[]string{a, b}[1-i])
+		if r.RegionName(origin) == region {
 			f.Class, f.Text = TxMissing, fmt.Sprintf("%s has finished transaction %s as its event %d of slot %d, which %s has, and has no record of it", region, gid, other.Row.Finish.Seq, other.Row.Slot, []string{a, b}[1-i])
 		}
 		return f, f.restoredFrom(other, []string{a, b}[1-i])
@@ -445,31 +396,31 @@ func (r *Reconciler) differ(ctx context.Context, rep *Report, heads map[string]m
 		rep.open(rows[0].Row.FinishedAt) // it has arrived since the fingerprints were taken
 		return nil, nil
 	}
-	f := &Finding{Class: differing(rows[0].Row, rows[1].Row), Gid: gid, Slot: slot.Of(gid), at: max(rows[0].Row.FinishedAt, rows[1].Row.FinishedAt)}
+	f := &Finding{Class: differing(rows[0].Row, rows[1].Row), Gid: gid, Slot: slot.Of(gid), Scan: scanNotes{At: max(rows[0].Row.FinishedAt, rows[1].Row.FinishedAt)}}
 	switch {
 	case rows[0].Sound && !rows[1].Sound:
 		f.Region, f.Text = b, fmt.Sprintf("%s's record does not continue its chain, %s's does", b, a)
-		f.compare("journal", journalRecord(rows[1].Row), journalRecord(rows[0].Row), "region "+a)
+		f.SetComparison("journal", journalRecord(rows[1].Row), journalRecord(rows[0].Row), "region "+a)
 		return f, f.restoredFrom(rows[0], a)
 	case rows[1].Sound && !rows[0].Sound:
 		f.Region, f.Text = a, fmt.Sprintf("%s's record does not continue its chain, %s's does", a, b)
-		f.compare("journal", journalRecord(rows[0].Row), journalRecord(rows[1].Row), "region "+b)
+		f.SetComparison("journal", journalRecord(rows[0].Row), journalRecord(rows[1].Row), "region "+b)
 		return f, f.restoredFrom(rows[1], b)
 	}
 	f.Region, f.Text = a+" or "+b, fmt.Sprintf("the records in %s and %s differ, and the chain proves neither", a, b)
-	f.compare("journal", journalRecord(rows[0].Row), journalRecord(rows[1].Row), "region "+b)
+	f.SetComparison("journal", journalRecord(rows[0].Row), journalRecord(rows[1].Row), "region "+b)
 	return f, nil
 }
 
 // onItsWay counts an event that a region does not have yet; one that was finished long ago is a finding of its slot (D19).
-func (r *Reconciler) onItsWay(rep *Report, region string, origin int, row *engine.Row, has uint64) *Finding {
+func (r *Scanner) onItsWay(rep *ScanReport, region string, origin int, row *engine.Row, has uint64) *Finding {
 	if !r.stale(rep, row.FinishedAt) {
 		return nil
 	}
 	f := &Finding{Class: Stale, Region: region, Slot: row.Slot,
-		Text: fmt.Sprintf("%s has finished event %d of slot %d at %d, and %s still stands at event %d", r.name(origin), row.Finish.Seq, row.Slot, row.FinishedAt, region, has)}
-	f.differs(rowdiff.Of("last event of "+r.name(origin), has, fmt.Sprint("at least ", row.Finish.Seq)))
-	f.proposes("resume the slot if it is stopped", resume{Origin: r.name(origin), Slot: row.Slot, Gid: string(row.Gid)})
+		Text: fmt.Sprintf("%s has finished event %d of slot %d at %d, and %s still stands at event %d", r.RegionName(origin), row.Finish.Seq, row.Slot, row.FinishedAt, region, has)}
+	f.SetDifferences(rowdiff.Of("last event of "+r.RegionName(origin), has, fmt.Sprint("at least ", row.Finish.Seq)))
+	f.Propose("resume the slot if it is stopped", resume{Origin: r.RegionName(origin), Slot: row.Slot, Gid: string(row.Gid)})
 	return f
 }
 
@@ -501,27 +452,16 @@ func (f *Finding) restoredFrom(row RowAnswer, region string) error {
 	return err
 }
 
-// participants of a region that can be asked, with their endpoints there.
-func (r *Reconciler) participants(region string) map[string]string {
-	out := map[string]string{}
-	for _, p := range r.Table.Databases() {
-		if e := p.Endpoints[region]; p.Can != nil && p.Can.Apply && strings.HasPrefix(e, "http") && !slices.Contains(r.Excluded, p.Name) {
-			out[p.Name] = strings.TrimSuffix(e, "/")
-		}
-	}
-	return out
-}
-
 // unread says which of a region's participants cannot be asked.
-func (r *Reconciler) unread(rep *Report, region string) {
+func (r *Scanner) unread(rep *ScanReport, region string) {
 	for _, p := range r.Table.Databases() {
 		why := ""
 		switch e := p.Endpoints[region]; {
 		case e == "":
 		case slices.Contains(r.Excluded, p.Name):
-			rep.partial("participant %s: excluded by the operator", p.Name)
-		case barrierOnly(&p, region):
-			rep.partial("participant %s: it is %s, so only its barrier rows were compared with TCC decisions", p.Name, p.Placement)
+			rep.NotePartial("participant %s: excluded by the operator", p.Name)
+		case remote.BarrierOnly(&p, region):
+			rep.NotePartial("participant %s: it is %s, so only its barrier rows were compared with TCC decisions", p.Name, p.Placement)
 		case p.Can == nil:
 			why = "it was never probed (lockstep participant probe)"
 		case !p.Can.Apply:
@@ -535,7 +475,7 @@ func (r *Reconciler) unread(rep *Report, region string) {
 	}
 }
 
-func (rep *Report) notRead(format string, args ...any) {
+func (rep *ScanReport) notRead(format string, args ...any) {
 	if s := fmt.Sprintf(format, args...); !slices.Contains(rep.Unread, s) {
 		rep.Unread = append(rep.Unread, s)
 	}

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/lockstep-tx/lockstep/region/protocol"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/messages"
 	"github.com/lockstep-tx/lockstep/region/rowdiff"
 )
 
@@ -15,17 +16,17 @@ import (
 
 // accountDigest mirrors the summary type of participants/replicated.
 type accountDigest struct {
-	Unrecorded    bool        `json:"unrecorded"`
-	Unopened      bool        `json:"unopened"`
-	Adopting      bool        `json:"adopting"`
-	OpenOnUse     bool        `json:"open_on_use"`
-	Opening       string      `json:"opening"`
-	Settled       string      `json:"settled"`
-	Posted        string      `json:"posted"`
-	EntriesDiffer bool        `json:"entries_differ"`
-	Damaged       []branchKey `json:"damaged"`
-	Row           string      `json:"row"`
-	Want          string      `json:"want"`
+	Unrecorded    bool                 `json:"unrecorded"`
+	Unopened      bool                 `json:"unopened"`
+	Adopting      bool                 `json:"adopting"`
+	OpenOnUse     bool                 `json:"open_on_use"`
+	Opening       string               `json:"opening"`
+	Settled       string               `json:"settled"`
+	Posted        string               `json:"posted"`
+	EntriesDiffer bool                 `json:"entries_differ"`
+	Damaged       []messages.BranchKey `json:"damaged"`
+	Row           string               `json:"row"`
+	Want          string               `json:"want"`
 
 	CheckpointDiffers bool `json:"checkpoint_differs"`
 	Closed            bool `json:"closed"`
@@ -99,7 +100,7 @@ func (all regionDigests) judge(f *Finding, home string, explained bool) string {
 	local, source := all[f.Region][f.Account], all[from][f.Account]
 	importing := func(problem string) string {
 		if source != nil {
-			f.proposes("rebuild the account from its record in "+from, accountRepair{Do: "import", Account: f.Account, From: from})
+			f.Propose("rebuild the account from its record in "+from, accountRepair{Do: "import", Account: f.Account, From: from})
 		}
 		return problem
 	}
@@ -108,7 +109,7 @@ func (all regionDigests) judge(f *Finding, home string, explained bool) string {
 		if local != nil {
 			has = local.Postings
 		}
-		f.differs(rowdiff.Of("lockstep_account (postings)", has, fmt.Sprint("at least ", all[region][f.Account].Folds)))
+		f.SetDifferences(rowdiff.Of("lockstep_account (postings)", has, fmt.Sprint("at least ", all[region][f.Account].Folds)))
 		return "lacks postings that " + region + " has already compacted; run lockstep participant recover " + f.Participant + " --region " + f.Region + " --force"
 	}
 	if local.otherType(source) {
@@ -117,7 +118,7 @@ func (all regionDigests) judge(f *Finding, home string, explained bool) string {
 	if local == nil {
 		for _, region := range slices.Sorted(maps.Keys(all)) {
 			if peer := all[region][f.Account]; peer.trusted() && !peer.OpenOnUse {
-				f.differs(rowdiff.Lost("lockstep_account (row)"))
+				f.SetDifferences(rowdiff.Lost("lockstep_account (row)"))
 				return importing("is not open, but it is open in " + region)
 			}
 		}
@@ -125,33 +126,33 @@ func (all regionDigests) judge(f *Finding, home string, explained bool) string {
 	}
 	switch {
 	case local.Unrecorded:
-		f.differs(local.Differences["record"]...)
+		f.SetDifferences(local.Differences["record"]...)
 		return importing("has no valid record in lockstep_account: it was never opened, or the record, or both the row and the entries that it refers to, were altered")
 	case source != nil && local.Opening != source.Opening && local.Closed == source.Closed: // Closing erases part of the opening.
-		f.differs(rowdiff.Of("opening state (checksum)", local.Opening, source.Opening))
+		f.SetDifferences(rowdiff.Of("opening state (checksum)", local.Opening, source.Opening))
 		return importing("was opened with a different state than in its home, " + from)
 	case source != nil && local.Posted == source.Posted && (local.Settled != source.Settled || local.EntriesDiffer):
-		if f.differs(local.Differences["entries"]...); local.Settled != source.Settled {
-			f.differs(rowdiff.Of("state (checksum)", local.Settled, source.Settled))
+		if f.SetDifferences(local.Differences["entries"]...); local.Settled != source.Settled {
+			f.SetDifferences(rowdiff.Of("state (checksum)", local.Settled, source.Settled))
 		}
 		return importing("has the same postings as its home, " + from + ", but a different state")
 	case local.Want != "":
-		f.differs(local.Differences["row"]...)
-		f.proposes("rewrite the row from the account's record", accountRepair{Do: "row", Account: f.Account})
+		f.SetDifferences(local.Differences["row"]...)
+		f.Propose("rewrite the row from the account's record", accountRepair{Do: "row", Account: f.Account})
 		f.Facts = "the row differs from the record"
 		if local.Row == "" {
 			return fmt.Sprintf("has no row; it should be %.300s", local.Want)
 		}
 		return fmt.Sprintf("is %.300s; it should be %.300s", local.Row, local.Want)
 	case local.CheckpointDiffers:
-		f.differs(local.Differences["checkpoint"]...)
-		f.proposes("rewrite the checkpoint from the account's record", accountRepair{Do: "row", Account: f.Account})
+		f.SetDifferences(local.Differences["checkpoint"]...)
+		f.Propose("rewrite the checkpoint from the account's record", accountRepair{Do: "row", Account: f.Account})
 		return "has a missing or altered row in lockstep_checkpoint"
 	case local.EntriesDiffer && !explained:
-		f.differs(local.Differences["entries"]...)
+		f.SetDifferences(local.Differences["entries"]...)
 		return "has missing or altered rows in lockstep_entry; scan with a longer --since to restore them from the journal"
 	case len(local.Damaged) > 0:
-		f.differs(local.Differences["entry"]...)
+		f.SetDifferences(local.Differences["entry"]...)
 		f.Class = PhantomEntry
 		return fmt.Sprintf("has an invalid row in lockstep_entry for branch %s of %s; review it, and delete it if no such transaction exists", local.Damaged[0].Branch, local.Damaged[0].Gid)
 	}
@@ -159,7 +160,7 @@ func (all regionDigests) judge(f *Finding, home string, explained bool) string {
 }
 
 // mendAccount sends a finding's repair to its participant. For an import it first fetches the source's current record.
-func (r *Reconciler) mendAccount(ctx context.Context, f *Finding) (string, error) {
+func (r *Repairer) mendAccount(ctx context.Context, f *Finding) (string, error) {
 	var order accountRepair
 	if err := json.Unmarshal(f.Evidence, &order); err != nil {
 		return "", fmt.Errorf("the finding's evidence: %w", err)

@@ -5,18 +5,19 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net/url"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/region/arbiter"
 )
 
-// This file ends findings that end by themselves: a region that did not go on (D19) goes on when what kept it is gone, a lost call
-// comes after all, somebody sets right what was wrong; and no later window has what was found.
-
 // unapplied is the evidence of effects that were not applied: when their transaction finished, unix ms.
 type unapplied struct {
 	At int64 `json:"at"`
 }
+
+// This section ends findings that end by themselves: a region that did not go on (D19) goes on when what kept it is gone, a lost call
+// comes after all, somebody sets right what was wrong; and no later window has what was found.
 
 // cameOutcome is what becomes of a finding that has ended by itself.
 const cameOutcome = "it has since arrived"
@@ -24,7 +25,7 @@ const cameOutcome = "it has since arrived"
 // Ended closes the findings whose facts are gone, and gives them: those of class D19 whose events have come and whose effects were
 // applied meanwhile, and those of which overNow is sure. What does not answer leaves its findings as they are; those of D19 with an
 // error. A finding that was accepted stays accepted. Accounts and open holds are those of the last Detect.
-func (r *Reconciler) Ended(ctx context.Context, a *arbiter.Arbiter, at time.Time) (ended []Finding, err error) {
+func (r *Scanner) Ended(ctx context.Context, a *arbiter.Arbiter, at time.Time) (ended []Finding, err error) {
 	all, err := List(ctx, a)
 	if err != nil {
 		return nil, err
@@ -71,8 +72,8 @@ func (r *Reconciler) Ended(ctx context.Context, a *arbiter.Arbiter, at time.Time
 }
 
 // came asks a region again for what it lacked.
-func (r *Reconciler) came(ctx context.Context, f *Finding) (bool, error) {
-	var none Report
+func (r *Scanner) came(ctx context.Context, f *Finding) (bool, error) {
+	var none ScanReport
 	var e resume
 	var u unapplied
 	if err := json.Unmarshal(f.Evidence, &e); err != nil {
@@ -80,32 +81,12 @@ func (r *Reconciler) came(ctx context.Context, f *Finding) (bool, error) {
 	}
 	if e.Gid != "" {
 		var row RowAnswer
-		err := r.get(ctx, &none, f.Region, "/v1/drift/row?gid="+escape(e.Gid), &row)
+		err := r.Get(ctx, &none, f.Region, "/v1/drift/row?gid="+url.QueryEscape(e.Gid), &row)
 		return err == nil && row.Row != nil && row.Row.Finish.Seq > 0, err
 	}
 	if err := json.Unmarshal(f.Evidence, &u); err != nil || u.At == 0 {
 		return false, err // found by an older version, which did not say when
 	}
-	tx, err := r.finishedAt(ctx, f.Region, f.Gid, u.At)
+	tx, err := r.FinishedAt(ctx, f.Region, f.Gid, u.At)
 	return tx != nil && tx.Applied, err
-}
-
-// finishedAt is what a region has of a transaction that finished at a time (unix ms); nil where it has none.
-func (r *Reconciler) finishedAt(ctx context.Context, region, gid string, at int64) (*Finished, error) {
-	for from := at; from <= at; {
-		var page FinishedAnswer
-		if err := r.get(ctx, &Report{}, region, fmt.Sprintf("/v1/drift/finished?from=%d&to=%d", from, at+1), &page); err != nil {
-			return nil, err
-		}
-		for i := range page.List {
-			if page.List[i].Gid == gid {
-				return &page.List[i], nil
-			}
-		}
-		if page.Next == 0 {
-			break
-		}
-		from = page.Next
-	}
-	return nil, nil
 }

@@ -2,12 +2,11 @@ package reconcile
 
 import (
 	"bytes"
-	"context"
 	"encoding/json"
 	"errors"
-	"io"
 	"net/http"
 	"net/http/httptest"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -15,31 +14,13 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/region/arbiter/arbitertest"
+	"github.com/lockstep-tx/lockstep/region/protocol"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/drifttest"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/messages"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/remote"
 	"github.com/lockstep-tx/lockstep/region/registry"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
-
-// answers are what a region answers, by the path's beginning.
-type answers map[string]any
-
-// Get is Asker's.
-func (a answers) Get(_ context.Context, _, path string) ([]byte, error) {
-	for begin, v := range a {
-		if strings.HasPrefix(path, begin) {
-			return json.Marshal(v)
-		}
-	}
-	return nil, errors.New("it does not answer " + path)
-}
-
-// Post is Asker's.
-func (a answers) Post(ctx context.Context, region, path string, _ []byte) ([]byte, error) {
-	return a.Get(ctx, region, path)
-}
-
-func ledgerAt(endpoint string) *registry.Table {
-	return registry.NewTable([]registry.Participant{{Name: "ledger", Endpoints: map[string]string{"east": endpoint}, Can: &registry.Capabilities{Apply: true}}})
-}
 
 // What fails ever again on the same facts waits for a person too, who may have it tried once more when its cause is gone.
 func TestARepairThatFailsEverAgainWaitsForAPerson(t *testing.T) {
@@ -47,16 +28,16 @@ func TestARepairThatFailsEverAgainWaitsForAPerson(t *testing.T) {
 	status := http.StatusInternalServerError
 	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(status) }))
 	t.Cleanup(srv.Close)
-	r := &Reconciler{Ask: answers{}, Regions: []string{"east"}, Table: ledgerAt(srv.URL), Owners: &slot.Map{}}
+	r := &Reconciler{Ask: drifttest.Answers{}, Regions: []string{"east"}, Table: drifttest.LedgerAt(srv.URL), Owners: &slot.Map{}}
 	for try := 1; ; try++ {
 		f := Finding{Class: LegAltered, Region: "east", Gid: "g", Branch: "b", Participant: "ledger", Text: "500, not 400"}
-		f.proposes("set the legs right", map[string]string{"do": "legs"})
-		list, err := Save(t.Context(), a, []Finding{f}, time.UnixMilli(base))
+		f.Propose("set the legs right", map[string]string{"do": "legs"})
+		list, err := Save(t.Context(), a, []Finding{f}, time.UnixMilli(drifttest.Base))
 		if err != nil {
 			t.Fatal(err)
 		}
 		if list[0].Status == Quarantined {
-			if try != failures+1 {
+			if try != MaxFailures+1 {
 				t.Errorf("given up after %d tries", try-1)
 			}
 			status = http.StatusOK
@@ -65,30 +46,8 @@ func TestARepairThatFailsEverAgainWaitsForAPerson(t *testing.T) {
 			}
 			return
 		}
-		if err := r.Apply(t.Context(), a, &list[0], time.UnixMilli(base)); err == nil || try > failures {
+		if err := r.Apply(t.Context(), a, &list[0], time.UnixMilli(drifttest.Base)); err == nil || try > MaxFailures {
 			t.Fatalf("try %d: %v", try, err)
-		}
-	}
-}
-
-// A repair for which the time is always too short would be tried for ever, and hold up payments each time. Who is not reached at all has not
-// failed.
-func TestARepairThatTakesTooLongHasFailed(t *testing.T) {
-	srv := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
-		_, _ = io.Copy(io.Discard, r.Body)
-		<-r.Context().Done()
-	}))
-	t.Cleanup(srv.Close)
-	r := &Reconciler{HTTP: &http.Client{Timeout: 100 * time.Millisecond}}
-	if _, _, err := r.call(t.Context(), nil, http.MethodPost, srv.URL+"/wallet/pay/apply", []byte("{}"), nil); !errors.Is(err, errFailed) {
-		t.Errorf("an answer that does not come: %v", err)
-	}
-	if _, _, err := r.call(t.Context(), nil, http.MethodPost, "http://127.0.0.1:1/wallet/pay/apply", []byte("{}"), nil); err == nil || errors.Is(err, errFailed) {
-		t.Errorf("nobody there: %v", err)
-	}
-	for _, path := range []string{"/lockstep/mend", "/lockstep/restore"} {
-		if got := r.client(path).Timeout; got < time.Minute {
-			t.Errorf("%s has %v", path, got)
 		}
 	}
 }
@@ -100,12 +59,12 @@ func TestARepairThatIsRefusedTwiceWaitsForAPerson(t *testing.T) {
 	status := http.StatusServiceUnavailable
 	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "its legs are others", status) }))
 	t.Cleanup(srv.Close)
-	r := &Reconciler{Ask: answers{}, Regions: []string{"east"}, Table: ledgerAt(srv.URL), Owners: &slot.Map{}}
+	r := &Reconciler{Ask: drifttest.Answers{}, Regions: []string{"east"}, Table: drifttest.LedgerAt(srv.URL), Owners: &slot.Map{}}
 	found := func(text string) *Finding {
 		t.Helper()
 		f := Finding{Class: LegAltered, Region: "east", Gid: "g", Branch: "b", Participant: "ledger", Text: text}
-		f.proposes("set the legs right", map[string]string{"do": "legs", "text": "<1>"})
-		list, err := Save(t.Context(), a, []Finding{f}, time.UnixMilli(base))
+		f.Propose("set the legs right", map[string]string{"do": "legs", "text": "<1>"})
+		list, err := Save(t.Context(), a, []Finding{f}, time.UnixMilli(drifttest.Base))
 		if err != nil || len(list) != 1 {
 			t.Fatalf("%+v, %v", list, err)
 		}
@@ -113,7 +72,7 @@ func TestARepairThatIsRefusedTwiceWaitsForAPerson(t *testing.T) {
 	}
 	try := func(f *Finding, refused bool, want Status) {
 		t.Helper()
-		if err := r.Apply(t.Context(), a, f, time.UnixMilli(base)); errors.Is(err, ErrRefused) != refused || err == nil {
+		if err := r.Apply(t.Context(), a, f, time.UnixMilli(drifttest.Base)); errors.Is(err, ErrRefused) != refused || err == nil {
 			t.Fatalf("%v", err)
 		}
 		all, err := List(t.Context(), a)
@@ -152,10 +111,10 @@ func TestWhatIsFoundAgainIsNotWrittenAgain(t *testing.T) {
 		return list[0]
 	}
 	first := look()
-	if again := look(); again.rev != first.rev || again.FoundMillis != first.FoundMillis {
+	if again := look(); !reflect.DeepEqual(again, first) { // This includes the stored revision.
 		t.Errorf("%+v, and then %+v", first, again)
 	}
-	r := &Reconciler{Ask: answers{}, Regions: []string{"east"}, Table: registry.NewTable(nil), Owners: &slot.Map{}}
+	r := &Reconciler{Ask: drifttest.Answers{}, Regions: []string{"east"}, Table: registry.NewTable(nil), Owners: &slot.Map{}}
 	if err := r.Decide(t.Context(), a, &first, Decision{What: Accept, Reason: "x", Who: "ann"}); err != nil {
 		t.Error(err)
 	}
@@ -164,22 +123,22 @@ func TestWhatIsFoundAgainIsNotWrittenAgain(t *testing.T) {
 // A region that lagged long is a finding; when it has caught up, the finding is over, though no later window has what it was of.
 func TestALagThatIsOverIsNoFindingAnyMore(t *testing.T) {
 	a, _ := arbitertest.Start(t)
-	r := &Reconciler{Regions: []string{"east", "west"}, Table: registry.NewTable(nil), Owners: &slot.Map{}, StaleAfter: time.Minute}
-	rep := &Report{now: base + 100_000}
-	tx := &Finished{Gid: "g", Slot: 7, At: base, Origin: 1, Seq: 3}
+	r := &Scanner{Client: remote.Client{Regions: []string{"east", "west"}, Table: registry.NewTable(nil)}, Owners: &slot.Map{}, StaleAfter: time.Minute}
+	rep := &ScanReport{now: drifttest.Base + 100_000}
+	tx := &Finished{Gid: "g", Slot: 7, At: drifttest.Base, Origin: 1, Seq: 3}
 	r.notApplied(rep, "west", tx)
-	p := newPair(t, 1, 1)
-	f := r.onItsWay(rep, "west", 1, &p.rows[0], 0)
+	p := drifttest.NewPair(t, 1, 1)
+	f := r.onItsWay(rep, "west", 1, &p.Rows[0], 0)
 	if f == nil {
 		t.Fatal("a lag of more than a minute is no finding")
 	}
-	if _, err := Save(t.Context(), a, append(rep.Findings, *f), time.UnixMilli(base)); err != nil {
+	if _, err := Save(t.Context(), a, append(rep.Findings, *f), time.UnixMilli(drifttest.Base)); err != nil {
 		t.Fatal(err)
 	}
 	ended := func(ask Asker, want int, fails bool) {
 		t.Helper()
 		r.Ask = ask
-		list, err := r.Ended(t.Context(), a, time.UnixMilli(base))
+		list, err := r.Ended(t.Context(), a, time.UnixMilli(drifttest.Base))
 		if len(list) != want || (err != nil) != fails {
 			t.Fatalf("%d ended, %v: %+v", len(list), err, list)
 		}
@@ -187,11 +146,11 @@ func TestALagThatIsOverIsNoFindingAnyMore(t *testing.T) {
 	page := func(applied bool) FinishedAnswer {
 		return FinishedAnswer{List: []Finished{{Gid: "g", Applied: applied}}}
 	}
-	ended(answers{}, 0, true)
-	ended(answers{"/v1/drift/finished": page(false), "/v1/drift/row": RowAnswer{}}, 0, false)
-	ended(answers{"/v1/drift/finished": page(true), "/v1/drift/row": RowAnswer{}}, 1, false)
-	p.apply(p.rows)
-	p.east.mux.Handle("/", http.NotFoundHandler())
+	ended(drifttest.Answers{}, 0, true)
+	ended(drifttest.Answers{"/v1/drift/finished": page(false), "/v1/drift/row": RowAnswer{}}, 0, false)
+	ended(drifttest.Answers{"/v1/drift/finished": page(true), "/v1/drift/row": RowAnswer{}}, 1, false)
+	p.Apply(p.Rows)
+	p.East.Mux.Handle("/", http.NotFoundHandler())
 	ended(p, 1, false)
 	all, err := List(t.Context(), a)
 	if err != nil || len(all) != 2 || all[0].Status != Repaired || all[1].Status != Repaired {
@@ -201,11 +160,11 @@ func TestALagThatIsOverIsNoFindingAnyMore(t *testing.T) {
 
 // A page of which a row cannot be read is a full page all the same: what comes behind it is asked for.
 func TestARowThatCannotBeReadHidesNothingBehindIt(t *testing.T) {
-	p := newPair(t, 10, 0)
-	p.east.behind("UPDATE lockstep_journal SET closed = ? WHERE gid = ?", []byte("?"), []byte(p.rows[2].Gid))
+	p := drifttest.NewPair(t, 10, 0)
+	p.East.Behind("UPDATE lockstep_journal SET closed = ? WHERE gid = ?", []byte("?"), []byte(p.Rows[2].Gid))
 	given := 0
-	read, last, err := p.east.j.FinishedBetween(t.Context(), base, base+1_000_000, 5, func(*record.Tx, int) { given++ })
-	if err != nil || read != 5 || given != 4 || last != p.rows[4].FinishedAt {
+	read, last, err := p.East.Journal.FinishedBetween(t.Context(), drifttest.Base, drifttest.Base+1_000_000, 5, func(*record.Tx, int) { given++ })
+	if err != nil || read != 5 || given != 4 || last != p.Rows[4].FinishedAt {
 		t.Fatalf("read %d, given %d, last %d, %v", read, given, last, err)
 	}
 }
@@ -222,14 +181,14 @@ func TestEveryClassThatIsRepairedIsPlanned(t *testing.T) {
 
 // Whose books cannot be read is said: what no look judges is not sound.
 func TestWhoseBooksCannotBeReadIsSaid(t *testing.T) {
-	p := newPair(t, 3, 0)
-	r := p.reconciler()
+	p := drifttest.NewPair(t, 3, 0)
+	r := newReconciler(p)
 	r.Table = registry.NewTable([]registry.Participant{
 		{Name: "bare", Endpoints: map[string]string{"east": "http://127.0.0.1:1"}, Can: &registry.Capabilities{}},
 		{Name: "grpc", Endpoints: map[string]string{"east": "127.0.0.1:1"}, Can: &registry.Capabilities{Apply: true}},
 		{Name: "new", Endpoints: map[string]string{"west": "http://127.0.0.1:1"}},
 	})
-	rep, err := r.Detect(t.Context(), base, base+1_000_000)
+	rep, err := r.Detect(t.Context(), drifttest.Base, drifttest.Base+1_000_000)
 	if err != nil || len(rep.Unread) != 3 || len(rep.Skipped) != 0 {
 		t.Fatalf("%q %q, %v", rep.Unread, rep.Skipped, err)
 	}
@@ -238,9 +197,9 @@ func TestWhoseBooksCannotBeReadIsSaid(t *testing.T) {
 // One finding that is too large keeps no other from being written down, and the largest payload is not too large.
 func TestALargeFindingKeepsNoOtherOut(t *testing.T) {
 	a, _ := arbitertest.Start(t)
-	p := newPair(t, 0, 0)
+	p := drifttest.NewPair(t, 0, 0)
 	payload := bytes.Repeat([]byte("x"), 900<<10) // --payload-bytes-max allows no more
-	lost := p.reconciler().judge("east", "ledger", &asked{tx: &Finished{Gid: "g", Commit: true}, b: &FinishedBranch{ID: "01", Payload: payload}}, &inspected{Books: &booked{}}, &effects{})
+	lost := newScanner(p).judge("east", "ledger", &asked{tx: &Finished{Gid: "g", Commit: true}, b: &FinishedBranch{ID: "01", Payload: payload}}, &protocol.Inspected{Books: &protocol.Books{}}, &messages.Effects{})
 	if lost == nil || lost.Class != NeverTried {
 		t.Fatalf("%+v", lost)
 	}

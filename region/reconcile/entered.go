@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/lockstep-tx/lockstep/region/protocol"
 	"github.com/lockstep-tx/lockstep/region/rowdiff"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
@@ -17,13 +18,13 @@ type alteredTransfer struct {
 	Gid    string `json:"gid"`
 	Branch string `json:"branch"`
 	// Want is what was entered, where the digest proves it, and Now the account that it was moved to.
-	Want *posting `json:"want,omitempty"`
-	Now  string   `json:"now,omitempty"`
-	Legs int      `json:"legs"`
+	Want *protocol.Effect `json:"want,omitempty"`
+	Now  string           `json:"now,omitempty"`
+	Legs int              `json:"legs"`
 }
 
 // notAsEntered finds the branches of altered transfers, in any window.
-func (r *Reconciler) notAsEntered(ctx context.Context, rep *Report, region, name string, faults []accountFault) error {
+func (r *Scanner) notAsEntered(ctx context.Context, rep *ScanReport, region, name string, faults []accountFault) error {
 	found := rep.branchesFound(region, name)
 	for i := range faults {
 		for k := range faults[i].Altered {
@@ -33,8 +34,8 @@ func (r *Reconciler) notAsEntered(ctx context.Context, rep *Report, region, name
 				continue // without a branch it is the account's: the participant refuses to set its counters
 			}
 			found[key] = true
-			var row RowAnswer
-			if err := r.get(ctx, rep, region, "/v1/drift/row?gid="+escape(t.Gid), &row); err != nil {
+			row, err := r.Row(ctx, rep, region, t.Gid)
+			if err != nil {
 				return fmt.Errorf("the record of %q in %s: %w", t.Gid, region, err)
 			}
 			var f *Finding
@@ -58,18 +59,18 @@ func (t *alteredTransfer) finding(region, name string) *Finding {
 	f := &Finding{Class: LegAltered, Region: region, Gid: t.Gid, Branch: t.Branch, Participant: name, Slot: slot.Of(t.Gid),
 		Text: fmt.Sprintf("transfer %s and its entries are not what was tried, by the digest of that time; what was tried is not known any more", t.ID)}
 	if t.Want == nil {
-		f.differs(rowdiff.Of("transfer "+t.ID+" (amount, currency and accounts)", "changed", "those that the try's digest covers"))
-		f.proposes("", t)
+		f.SetDifferences(rowdiff.Of("transfer "+t.ID+" (amount, currency and accounts)", "changed", "those that the try's digest covers"))
+		f.Propose("", t)
 		return f
 	}
 	f.Class, f.Account = WrongAccount, t.Want.Account
 	f.Text = fmt.Sprintf("the digest of its try proves that transfer %s %s; the books have it on %s", t.ID, t.Want, t.Now)
-	f.differs(rowdiff.Of("transfer.account", t.Now, t.Want.Account))
-	f.shifts = shifts(&booked{Entries: []posting{{Account: t.Now, Amount: t.Want.Amount, Debit: t.Want.Debit}}}, *t.Want)
+	f.SetDifferences(rowdiff.Of("transfer.account", t.Now, t.Want.Account))
+	f.Scan.Shifts = shifts(&protocol.Books{Entries: []protocol.Effect{{Account: t.Now, Amount: t.Want.Amount, Debit: t.Want.Debit}}}, *t.Want)
 	if t.Legs > 1 {
-		f.proposes("", t)
+		f.Propose("", t)
 		return f
 	}
-	f.proposes("set the transfer and its entries to what the try's digest proves", mend{Do: "legs", Gid: t.Gid, Branch: t.Branch, Want: []posting{*t.Want}})
+	f.Propose("set the transfer and its entries to what the try's digest proves", mend{Do: "legs", Gid: t.Gid, Branch: t.Branch, Want: []protocol.Effect{*t.Want}})
 	return f
 }

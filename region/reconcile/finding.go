@@ -1,14 +1,3 @@
-// Package reconcile finds records of one fact that disagree, names them, and repairs what has an authority.
-//
-// The law it keeps (G9): a finding is made only of what is closed: a record whose events this journal has applied, an
-// effect that was applied here; lag is no drift. A repair follows authority (the record that its chain proves, the decision
-// for the effect, the entries for the counters where they are what the transfers of the same book say; for
-// participants/replicated, the home for a replica) and never the later clock; where there is none, or two, the finding is quarantined for a person. Every
-// repair can be repeated.
-//
-// Tier 1 compares the heads of chains, tier 2 sums of fingerprints over the journals' rows, tier 3 decisions with barrier
-// rows and books. It is tested with regions whose databases are changed behind their backs, and under lag. Source: DESIGN
-// section 9, multi-region reference section 5.
 package reconcile
 
 import (
@@ -143,13 +132,20 @@ type Finding struct {
 	Of   Span   `json:"of,omitzero"`
 
 	rev int64
-	at  int64 // when its transaction finished, unix ms; 0 where it has none
-	// absent: its participant has nothing at all of its branch.
-	absent bool
-	// shifts: see booked.shifts; of this run alone.
-	shifts map[string][2]int64
-	// beside are the records that may have to be put back with this one.
-	beside *together
+	// Scan is for Lockstep's own use, and is not stored.
+	Scan scanNotes `json:"-"`
+}
+
+// scanNotes is what one run knows about a finding.
+type scanNotes struct {
+	// At is when its transaction finished, in Unix milliseconds, or 0.
+	At int64
+	// Absent means that the participant has no trace of the branch.
+	Absent bool
+	// Shifts has the excess debits and credits of the branch's entries, by account.
+	Shifts map[string][2]int64
+	// Beside has the records that may have to be restored with this one.
+	Beside *together
 }
 
 // Stands says whether a finding waits for a repair or for a person.
@@ -160,14 +156,15 @@ func (f *Finding) identify() {
 	if f.Rest != "" && f.ID != "" {
 		return // its time grows
 	}
-	h := sha256.New()
+	var key []byte
 	for _, s := range []string{string(f.Class), f.Region, f.Gid, f.Branch, f.Participant, f.Account, fmt.Sprint(f.Slot)} {
-		fmt.Fprintf(h, "%d:%s", len(s), s)
+		key = fmt.Appendf(key, "%d:%s", len(s), s)
 	}
 	if f.Rest != "" {
-		fmt.Fprintf(h, "%s %d%s", f.Rest, f.Of.From, f.Facts)
+		key = fmt.Appendf(key, "%s %d%s", f.Rest, f.Of.From, f.Facts)
 	}
-	f.ID = hex.EncodeToString(h.Sum(nil)[:6])
+	sum := sha256.Sum256(key)
+	f.ID = hex.EncodeToString(sum[:6])
 }
 
 const driftTable = "drift"
@@ -245,15 +242,15 @@ func saveOnce(ctx context.Context, a *arbiter.Arbiter, found []Finding, at time.
 	return found, errors.Join(append(changed, forget(ctx, a, known, found, at))...)
 }
 
-// facts are what a decision was of: the text, where that says nothing that other payments change.
-func (f *Finding) facts() string { return cmp.Or(f.Facts, f.Text) }
+// FactsOf are what a decision was of: the text, where that says nothing that other payments change.
+func (f *Finding) FactsOf() string { return cmp.Or(f.Facts, f.Text) }
 
 // goesOn takes over what was made of a finding, as long as its facts are the same: others are to be decided anew.
 func (f *Finding) goesOn(was *Finding) {
 	if f.withinAccepted(was) {
 		f.Facts = was.Facts
 	}
-	if was.facts() != f.facts() && (was.Facts != "" || was.Text != f.Text) { // one of an earlier version has its text alone
+	if was.FactsOf() != f.FactsOf() && (was.Facts != "" || was.Text != f.Text) { // one of an earlier version has its text alone
 		return
 	}
 	switch {

@@ -22,8 +22,8 @@ import (
 const maxLackingFindings = 100
 
 // follow adds some of a participant's replicas to those that each window compares again.
-func (w *Watch) follow(rep *Report, name string, differing map[replicaOf]*difference) {
-	if w.Survivors || len(differing) == 0 || !w.Rec.isReplicated(name) {
+func (w *Scheduler) follow(rep *ScanReport, name string, differing map[replicaOf]*difference) {
+	if w.Survivors || len(differing) == 0 || !w.Scanner.IsReplicated(name) {
 		return
 	}
 	if w.followed == nil {
@@ -44,31 +44,31 @@ func (w *Watch) follow(rep *Report, name string, differing map[replicaOf]*differ
 }
 
 // followUp compares the followed replicas again, and reports those that lack postings.
-func (w *Watch) followUp(ctx context.Context, rep *Report) {
+func (w *Scheduler) followUp(ctx context.Context, rep *ScanReport) {
 	for _, name := range slices.Sorted(maps.Keys(w.followed)) {
 		followed := w.followed[name]
-		maps.DeleteFunc(followed, func(at replicaOf, _ *difference) bool { return w.Rec.participants(at.region)[name] == "" })
+		maps.DeleteFunc(followed, func(at replicaOf, _ *difference) bool { return w.Scanner.Participants(at.region)[name] == "" })
 		if len(followed) == 0 {
 			delete(w.followed, name)
 			continue
 		}
-		if err := w.followUpAt(ctx, rep, name); err != nil {
+		// The findings are listed first, because a repair may end a shortfall and its finding just after the reading.
+		if known, err := List(ctx, w.Arbiter); err != nil {
 			rep.skip("accounts of %s: %v", name, err)
+		} else {
+			w.Scanner.fork(w.at.To).reportLacking(ctx, rep, name, followed, known, w.at.VerifiedTo())
 		}
 		if len(followed) > 0 {
-			rep.partial("accounts of %s: the states of some replicas, because their postings differ from their home's; each scan compares them again", name)
+			rep.NotePartial("accounts of %s: the states of some replicas, because their postings differ from their home's; each scan compares them again", name)
 		}
 	}
 	if len(rep.Skipped) == 0 {
-		w.noteFinished(ctx)
+		w.Scanner.noteFinished(ctx, w.followed, w.Settle)
 	}
 }
 
-func (w *Watch) followUpAt(ctx context.Context, rep *Report, name string) error {
-	known, err := List(ctx, w.Arbiter) // A repair may end a shortfall and its finding just after the reading.
-	if err != nil {
-		return err
-	}
+// reportLacking reads the followed replicas again. known has the stored findings, and verified is the checkpoint's verified time.
+func (r *Scanner) reportLacking(ctx context.Context, rep *ScanReport, name string, followed map[replicaOf]*difference, known []Finding, verified int64) {
 	known = slices.DeleteFunc(known, func(f Finding) bool { return f.Participant != name || f.Status == Repaired })
 	byAccount, room := map[string][]*Finding{}, maxLackingFindings
 	for i := range known {
@@ -78,14 +78,12 @@ func (w *Watch) followUpAt(ctx context.Context, rep *Report, name string) error 
 			room--
 		}
 	}
-	r := *w.Rec
-	r.looked = newLooked(w.at.To)
 	s := r.pagedScan(ctx, rep, name)
-	s.differing = w.followed[name]
+	s.differing = followed
 	if s.reread(ctx); s.incomplete {
-		return nil // The scan has reported any failure.
+		return // The scan has reported any failure.
 	}
-	verified, caughtUp := w.at.VerifiedTo(), map[string]bool{}
+	caughtUp := map[string]bool{}
 	for at, d := range s.differing {
 		owner := r.Owners[slot.Of(at.account)]
 		if d.current.finishedMillis == 0 || d.current.finishedMillis >= verified || owner.MayLackCommits() || !slices.Contains(r.Regions, owner.Region) {
@@ -98,20 +96,19 @@ func (w *Watch) followUpAt(ctx context.Context, rep *Report, name string) error 
 		if _, asked := caughtUp[f.Region]; !asked { // A new region may still be applying older transactions.
 			caughtUp[f.Region] = s.caughtUp(ctx, f.Region)
 		}
-		if room > 0 && caughtUp[f.Region] && !slices.ContainsFunc(slices.Concat(byAccount[at.account], byAccount[""]), f.mayFollowFrom) {
+		if room > 0 && caughtUp[f.Region] && !slices.ContainsFunc(slices.Concat(byAccount[at.account], byAccount[""]), func(known *Finding) bool { return f.mayFollowFrom(known) }) {
 			rep.Findings = append(rep.Findings, *f)
 			room--
 		}
 	}
-	return nil
 }
 
 // noteFinished sets shortfall.finishedMillis. It asks the coordinators only about shortfalls that have outlasted Settle.
-func (w *Watch) noteFinished(ctx context.Context) {
+func (r *Scanner) noteFinished(ctx context.Context, byParticipant map[string]map[replicaOf]*difference, settle time.Duration) {
 	var waiting []*shortfall
-	for _, followed := range w.followed {
+	for _, followed := range byParticipant {
 		for _, d := range followed {
-			if d.current.finishedMillis == 0 && d.current.seenMillis < w.end() {
+			if d.current.finishedMillis == 0 && d.current.seenMillis < time.Now().Add(-settle).UnixMilli() {
 				waiting = append(waiting, d.current)
 			}
 		}
@@ -120,11 +117,11 @@ func (w *Watch) noteFinished(ctx context.Context) {
 		return
 	}
 	settledTo := time.Now().UnixMilli()
-	if w.Rec.SettledTo != nil {
-		settledTo = w.Rec.SettledTo(ctx)
+	if r.SettledTo != nil {
+		settledTo = r.SettledTo(ctx)
 	}
 	for _, s := range waiting {
-		if s.seenMillis+w.Settle.Milliseconds() < settledTo { // Settle allows for the coordinators' clocks.
+		if s.seenMillis+settle.Milliseconds() < settledTo { // Settle allows for the coordinators' clocks.
 			s.finishedMillis = time.Now().UnixMilli()
 		}
 	}
@@ -139,8 +136,8 @@ func (d *difference) finding(name string, at replicaOf, home string) *Finding {
 		f.Region, has, peerHas, peer = home, peerHas, has, at.region
 	}
 	f.Text = fmt.Sprintf("account %s in %s lacks postings that %s has, and replication will not deliver them; its home is %s. `lockstep drift run` may find a repair", at.account, f.Region, peer, home)
-	if f.differs(rowdiff.Of("lockstep_account (postings)", has, peerHas)); has == peerHas {
-		f.differs(rowdiff.Of("postings (checksum)", d.posted, d.atHome[len(d.atHome)-1].posted))
+	if f.SetDifferences(rowdiff.Of("lockstep_account (postings)", has, peerHas)); has == peerHas {
+		f.SetDifferences(rowdiff.Of("postings (checksum)", d.posted, d.atHome[len(d.atHome)-1].posted))
 	}
 	return f
 }
@@ -174,19 +171,19 @@ func (f *Finding) mayFollowFrom(known *Finding) bool {
 }
 
 // hasSamePostings reports whether the account of a finding now has the same postings in every region.
-func (r *Reconciler) hasSamePostings(ctx context.Context, f *Finding) bool {
+func (r *Scanner) hasSamePostings(ctx context.Context, f *Finding) bool {
 	sums := map[string]bool{}
 	for _, region := range r.Regions {
-		source := &accountSource{region: region, endpoint: r.participants(region)[f.Participant]}
+		source := &accountSource{region: region, endpoint: r.Participants(region)[f.Participant]}
 		digests := map[string]*accountDigest{}
 		if source.endpoint == "" && region != f.Region {
 			continue
 		}
-		if source.endpoint == "" || r.readDigests(ctx, &Report{}, source, []string{f.Account}, true, digests) != nil {
+		if source.endpoint == "" || r.readDigests(ctx, &ScanReport{}, source, []string{f.Account}, true, digests) != nil {
 			return false
 		}
 		sum, _ := postedOf(digests[f.Account])
 		sums[sum] = true
 	}
-	return len(sums) == 1 && len(r.leftOut()) == 0
+	return len(sums) == 1 && len(r.LeftOut()) == 0
 }

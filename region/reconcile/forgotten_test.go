@@ -9,12 +9,13 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
 	"github.com/lockstep-tx/lockstep/region/journal/sample"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/drifttest"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
 // counted notes the most that one question costs.
 type counted struct {
-	*pair
+	*drifttest.Pair
 	reads *int
 	most  int
 }
@@ -22,7 +23,7 @@ type counted struct {
 // Post is Asker's.
 func (c *counted) Post(ctx context.Context, region, path string, body []byte) ([]byte, error) {
 	*c.reads = 0
-	raw, err := c.pair.Post(ctx, region, path, body)
+	raw, err := c.Pair.Post(ctx, region, path, body)
 	c.most = max(c.most, *c.reads)
 	return raw, err
 }
@@ -30,11 +31,11 @@ func (c *counted) Post(ctx context.Context, region, path string, body []byte) ([
 // TestABacklogOfDecidedTransactionsIsAskedForInParts: a subscriber that is gone for days leaves as many open as the coordinators take, and
 // no question may take longer for it than the asker waits. What nobody drives is found among them.
 func TestABacklogOfDecidedTransactionsIsAskedForInParts(t *testing.T) {
-	p := newPair(t, 0, 0)
+	p := drifttest.NewPair(t, 0, 0)
 	live, reads := map[string]bool{}, 0
 	var rows []engine.Row
 	decide := func(gid string) {
-		rows = append(rows, p.maker.Row(sample.Payment{Gid: txn.Gid(gid), BegunAt: base, Decided: true}))
+		rows = append(rows, p.Maker.Row(sample.Payment{Gid: txn.Gid(gid), BegunAt: drifttest.Base, Decided: true}))
 		live[gid] = true
 	}
 	for i := range 2000 {
@@ -43,12 +44,12 @@ func TestABacklogOfDecidedTransactionsIsAskedForInParts(t *testing.T) {
 	for i := range 1000 {
 		decide(fmt.Sprintf("{hot}%d", i))
 	}
-	p.append(rows)
+	p.Append(rows)
 	lost := map[string]bool{"{slot7}": true, "{hot}500": true}
 	for gid := range lost {
 		live[gid] = false
 	}
-	p.east.mux = newMux(&Served{Journal: p.east.j, Index: 1, Live: func(_ context.Context, gid string) (bool, error) {
+	p.East.Mux = drifttest.NewMux(&Served{Journal: p.East.Journal, Index: 1, Live: func(_ context.Context, gid string) (bool, error) {
 		reads++
 		return live[gid], nil
 	}, LiveIn: func(_ context.Context, n int, each func(gid string)) error {
@@ -60,14 +61,14 @@ func TestABacklogOfDecidedTransactionsIsAskedForInParts(t *testing.T) {
 		}
 		return nil
 	}})
-	p.west.mux = newMux(&Served{Journal: p.west.j, Index: 2, Live: func(context.Context, string) (bool, error) { return false, nil }})
-	r, ask := p.reconciler(), &counted{pair: p, reads: &reads}
+	p.West.Mux = drifttest.NewMux(&Served{Journal: p.West.Journal, Index: 2, Live: func(context.Context, string) (bool, error) { return false, nil }})
+	r, ask := newScanner(p), &counted{Pair: p, reads: &reads}
 	r.Ask, r.Moving = ask, time.Millisecond
 	for n := range r.Owners {
 		r.Owners[n].Region = "east"
 	}
-	rep := &Report{horizon: time.Now().UnixMilli()}
-	r.forgotten(t.Context(), rep)
+	rep := &ScanReport{horizon: time.Now().UnixMilli()}
+	r.FindUndriven(t.Context(), rep)
 	for _, f := range rep.Findings {
 		if !lost[f.Gid] {
 			t.Errorf("%+v", f)

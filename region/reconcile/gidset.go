@@ -13,7 +13,8 @@ func gidKey(gid string) [16]byte {
 	return [16]byte(sum[:16])
 }
 
-func (s gidSet) add(gid string)      { s[gidKey(gid)] = true }
+func (s gidSet) add(gid string) { s[gidKey(gid)] = true }
+
 func (s gidSet) has(gid string) bool { return s[gidKey(gid)] }
 
 // gidSets is the union of some sets.

@@ -6,10 +6,13 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"net/url"
 	"slices"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/region/protocol"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/messages"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/remote"
 	"github.com/lockstep-tx/lockstep/region/rowdiff"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
@@ -19,7 +22,7 @@ type openHold struct {
 	ID     string `json:"id"`
 	Gid    string `json:"gid"`
 	Branch string `json:"branch"`
-	posting
+	protocol.Effect
 	Since int64 `json:"since"`
 	Tried bool  `json:"tried"`
 	// Posted: it is not open any more, and Since is when it was posted.
@@ -40,7 +43,7 @@ func (f *Finding) wasPosted() bool {
 // holds looks for holds of transactions that nobody knows, made before a time: open ones, or, where postedFrom is a time, those
 // posted from then on; seen are gids that need not be asked for. A coordinator that has lost the transaction and a hold that nobody asked for look alike from here: neither
 // is ever ended by a guess. Where one region does not answer nothing is said, for it may be its transaction.
-func (r *Reconciler) holds(ctx context.Context, rep *Report, region, name, endpoint string, postedFrom, before int64, seen gidSets) error {
+func (r *Scanner) holds(ctx context.Context, rep *ScanReport, region, name, endpoint string, postedFrom, before int64, seen gidSets) error {
 	which := fmt.Sprintf("before=%d", before)
 	if postedFrom != openHolds {
 		which += fmt.Sprintf("&posted_from=%d", postedFrom)
@@ -52,7 +55,7 @@ func (r *Reconciler) holds(ctx context.Context, rep *Report, region, name, endpo
 	found := len(rep.Findings)
 	for {
 		rep.pace(ctx)
-		raw, status, err := r.call(ctx, rep, http.MethodGet, fmt.Sprintf("%s"+protocol.Holds+"?%s&after=%s", endpoint, which, escape(after)), nil, nil)
+		raw, status, err := r.Call(ctx, rep, http.MethodGet, fmt.Sprintf("%s"+protocol.Holds+"?%s&after=%s", endpoint, which, url.QueryEscape(after)), nil, nil)
 		if status == http.StatusBadRequest || status == http.StatusNotFound {
 			rep.notRead("books of %s in %s: its holds cannot be asked for", name, region)
 			return nil
@@ -66,7 +69,7 @@ func (r *Reconciler) holds(ctx context.Context, rep *Report, region, name, endpo
 		}
 		if len(page) == 0 {
 			if postedFrom == openHolds {
-				r.looked.unknown[place{region, name}] = idsOf(rep.Findings[found:])
+				r.looked.unknown[messages.Place{Region: region, Participant: name}] = idsOf(rep.Findings[found:])
 			}
 			return nil
 		}
@@ -75,7 +78,7 @@ func (r *Reconciler) holds(ctx context.Context, rep *Report, region, name, endpo
 			page[i].Posted = postedFrom != openHolds
 		}
 		if postedFrom != openHolds {
-			if err := r.unreplicated(ctx, rep, place{region, name}, page, seen); err != nil {
+			if err := r.unreplicated(ctx, rep, messages.Place{Region: region, Participant: name}, page, seen); err != nil {
 				return err
 			}
 		}
@@ -88,25 +91,25 @@ func (r *Reconciler) holds(ctx context.Context, rep *Report, region, name, endpo
 
 // postedAreKnown is the cheap case of holds: the participant lists only the branches that it has posted, and a record names each.
 // If that is not certain, the full listing decides, and reports any failure.
-func (r *Reconciler) postedAreKnown(ctx context.Context, rep *Report, name, endpoint, which string, seen gidSets) bool {
+func (r *Scanner) postedAreKnown(ctx context.Context, rep *ScanReport, name, endpoint, which string, seen gidSets) bool {
 	var posted struct{ Gids, Branches []string }
-	raw, _, err := r.call(ctx, rep, http.MethodGet, endpoint+protocol.Holds+"?gids=true&branches=true&"+which, nil, nil)
+	raw, _, err := r.Call(ctx, rep, http.MethodGet, endpoint+protocol.Holds+"?gids=true&branches=true&"+which, nil, nil)
 	if err != nil || json.Unmarshal(raw, &posted) != nil || posted.Gids == nil {
 		return false
 	}
-	if r.isReplicated(name) {
+	if r.IsReplicated(name) {
 		if len(posted.Branches) != len(posted.Gids) { // An older release lists only the gids.
 			return false
 		}
-		postings := make([]branchKey, len(posted.Gids))
+		postings := make([]messages.BranchKey, len(posted.Gids))
 		for i, gid := range posted.Gids {
-			postings[i] = branchKey{gid, posted.Branches[i]}
+			postings[i] = messages.BranchKey{Gid: gid, Branch: posted.Branches[i]}
 		}
 		unnamed, err := r.unnamedPostings(ctx, rep, name, postings, seen)
 		return err == nil && len(unnamed) == 0
 	}
-	for gids := range slices.Chunk(slices.DeleteFunc(posted.Gids, seen.has), knownMax) {
-		known, err := r.known(ctx, rep, gids, "")
+	for gids := range slices.Chunk(slices.DeleteFunc(posted.Gids, seen.has), messages.KnownMax) {
+		known, err := r.Known(ctx, rep, gids, "")
 		if err != nil || slices.ContainsFunc(gids, func(gid string) bool { return known[gid] == "" }) {
 			return false
 		}
@@ -126,38 +129,12 @@ func idsOf(list []Finding) map[string]bool {
 	return ids
 }
 
-// known asks every region what it knows of transactions; what says the most counts. Where one does not answer nothing is known.
-func (r *Reconciler) known(ctx context.Context, rep *Report, gids []string, query string) (map[string]string, error) {
-	body, err := json.Marshal(gids)
-	if err != nil {
-		return nil, err
-	}
-	known := map[string]string{}
-	for _, asked := range r.Regions {
-		raw, err := r.Ask.Post(ctx, asked, "/v1/drift/known"+query, body)
-		rep.Bytes += len(raw) + len(body)
-		if err != nil {
-			return nil, fmt.Errorf("which transactions %s knows: %w", asked, err)
-		}
-		some := map[string]string{}
-		if err := json.Unmarshal(raw, &some); err != nil {
-			return nil, err
-		}
-		for gid, what := range some {
-			if slices.Index(knowing, what) > slices.Index(knowing, known[gid]) {
-				known[gid] = what
-			}
-		}
-	}
-	return known, nil
-}
-
 // driven says whether a transaction is under way or has ended.
-func driven(what string) bool { return what == knownOpen || what == knownFinished }
+func driven(what string) bool { return what == messages.KnownOpen || what == messages.KnownFinished }
 
 // standing is known, but asks again for those of which too little is known, when a slot that moves has arrived.
-func (r *Reconciler) standing(ctx context.Context, rep *Report, gids []string, query string, enough func(what string) bool) (map[string]string, error) {
-	known, err := r.known(ctx, rep, gids, query)
+func (r *Scanner) standing(ctx context.Context, rep *ScanReport, gids []string, query string, enough func(what string) bool) (map[string]string, error) {
+	known, err := r.Known(ctx, rep, gids, query)
 	if err != nil {
 		return nil, err
 	}
@@ -166,18 +143,18 @@ func (r *Reconciler) standing(ctx context.Context, rep *Report, gids []string, q
 		return known, nil
 	}
 	wait := cmp.Or(r.Moving, 2*time.Second)
-	if err := sleep(ctx, wait); err != nil {
+	if err := remote.Sleep(ctx, wait); err != nil {
 		return nil, err
 	}
 	rep.waited += wait
-	again, err := r.known(ctx, rep, gids, query)
+	again, err := r.Known(ctx, rep, gids, query)
 	for _, gid := range gids {
 		known[gid] = again[gid]
 	}
 	return known, err
 }
 
-func (r *Reconciler) unknownHolds(ctx context.Context, rep *Report, region, name string, postedFrom int64, page []openHold) error {
+func (r *Scanner) unknownHolds(ctx context.Context, rep *ScanReport, region, name string, postedFrom int64, page []openHold) error {
 	var gids []string
 	if len(page) == 0 {
 		return nil
@@ -216,7 +193,7 @@ func (r *Reconciler) unknownHolds(ctx context.Context, rep *Report, region, name
 		if h.Posted {
 			how = "posted at"
 		}
-		f.Text = fmt.Sprintf("hold %s %s, %s %d, is of a transaction that no region has ever heard of; %s", h.ID, h.posting, how, h.Since, f.Text)
+		f.Text = fmt.Sprintf("hold %s %s, %s %d, is of a transaction that no region has ever heard of; %s", h.ID, h.Effect, how, h.Since, f.Text)
 		f.guess()
 		rep.Findings = append(rep.Findings, *f)
 	}
@@ -227,9 +204,9 @@ func (r *Reconciler) unknownHolds(ctx context.Context, rep *Report, region, name
 func (h *openHold) finding(class Class, region, participant string) *Finding {
 	f := &Finding{Class: class, Region: region, Gid: h.Gid, Branch: h.Branch, Participant: participant, Account: h.Account, Slot: slot.Of(h.Gid)}
 	if class == PhantomHold || h.Decided == "" {
-		f.differs(rowdiff.Of("the branch's record in the journal", rowdiff.Missing, "one that "+h.String()))
+		f.SetDifferences(rowdiff.Of("the branch's record in the journal", rowdiff.Missing, "one that "+h.String()))
 	} else {
-		f.differs(rowdiff.Of("entry.state", "pending", map[string]string{"commit": "posted", "abort": "voided"}[h.Decided]))
+		f.SetDifferences(rowdiff.Of("entry.state", "pending", map[string]string{"commit": "posted", "abort": "voided"}[h.Decided]))
 	}
 	f.Evidence, _ = json.Marshal(h) // texts and numbers
 	return f

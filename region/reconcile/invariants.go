@@ -10,6 +10,8 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/messages"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/remote"
 	"github.com/lockstep-tx/lockstep/region/registry"
 	"github.com/lockstep-tx/lockstep/region/rowdiff"
 	"github.com/lockstep-tx/lockstep/region/slot"
@@ -27,7 +29,7 @@ type reading struct {
 }
 
 // everywhere is the key of a participant's violated invariants in looked.faulty.
-func everywhere(participant string) place { return place{participant: participant} }
+func everywhere(participant string) messages.Place { return messages.Place{Participant: participant} }
 
 var errMoving = errors.New("its accounts are moving between regions")
 
@@ -38,11 +40,11 @@ func (s *stateScan) invariants(ctx context.Context, scanned []string) {
 	switch covers := s.looked.scopes[s.name]; {
 	case len(reporting) == 0 || !slices.Contains(scanned, regions[0]):
 	case len(reporting) < len(s.Table.Named(s.name).Endpoints) && !s.haveEveryHome(regions, reporting):
-		s.rep.partial("participant %s: not every region reports its invariants, so they were not checked", s.name)
+		s.rep.NotePartial("participant %s: not every region reports its invariants, so they were not checked", s.name)
 	case s.rep.repairable(s.name) || covers != nil && covers.repairable:
-		s.rep.partial("participant %s: its invariants are checked after its findings are repaired", s.name)
+		s.rep.NotePartial("participant %s: its invariants are checked after its findings are repaired", s.name)
 	case s.Owners != nil && slices.ContainsFunc(s.Owners[:], slot.Owner.MayLackCommits):
-		s.rep.partial("participant %s: its invariants are checked after post-failover recovery", s.name)
+		s.rep.NotePartial("participant %s: its invariants are checked after post-failover recovery", s.name)
 	case covers.incremental(): // It comes last, so that every step of a pass reports the limits above.
 	default:
 		if err := s.checkInvariants(ctx, regions); err != nil {
@@ -70,7 +72,7 @@ func (s *stateScan) checkInvariants(ctx context.Context, regions []string) error
 	if len(suspected) > 0 {
 		wait := cmp.Or(s.Moving, time.Second)
 		s.rep.waited += wait
-		if err := sleep(ctx, wait); err != nil {
+		if err := remote.Sleep(ctx, wait); err != nil {
 			return err
 		}
 		second, err := s.readInvariants(ctx, regions)
@@ -142,7 +144,7 @@ func violations(first, second *reading) (found []Finding) {
 					largest = excess
 					f.Facts = strconv.FormatInt(excess, 10)
 					f.Text = fmt.Sprintf("%s do not add up: the total of %s exceeds that of %s by at least %d", name, high, low, excess)
-					f.differs(rowdiff.Of("total of "+high, first.Equations[name][high].Posted, fmt.Sprintf("at most %d, as of %s", limit.Posted+limit.Pending, low)))
+					f.SetDifferences(rowdiff.Of("total of "+high, first.Equations[name][high].Posted, fmt.Sprintf("at most %d, as of %s", limit.Posted+limit.Pending, low)))
 				}
 			}
 		}

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/remote"
 	"github.com/lockstep-tx/lockstep/region/registry"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
@@ -31,10 +32,10 @@ func TestInvariantsIgnoreLagAndPaymentsInFlight(t *testing.T) {
 		"transient fault":        {[]reading{fault, {}}, []reading{fault}, "", true},
 		"lasting fault":          {[]reading{fault}, []reading{fault}, "overdrawn", true},
 	} {
-		r := &Reconciler{Regions: []string{"east", "west"}, Moving: time.Millisecond, looked: newLooked(0), Table: registry.NewTable([]registry.Participant{{
-			Name: "p", Can: &registry.Capabilities{Apply: true}, Endpoints: map[string]string{"east": serveReadings(t, 0, c.east), "west": serveReadings(t, 1, c.west)}}})}
-		rep := &Report{}
-		scan := &stateScan{Reconciler: r, rep: rep, name: "p", audits: map[string]*audit{"east": {Invariants: true}, "west": {Invariants: true}}}
+		r := &Scanner{Moving: time.Millisecond, looked: newLooked(0), Client: remote.Client{Regions: []string{"east", "west"}, Table: registry.NewTable([]registry.Participant{{
+			Name: "p", Can: &registry.Capabilities{Apply: true}, Endpoints: map[string]string{"east": serveReadings(t, 0, c.east), "west": serveReadings(t, 1, c.west)}}})}}
+		rep := &ScanReport{}
+		scan := &stateScan{Scanner: r, rep: rep, name: "p", audits: map[string]*audit{"east": {Invariants: true}, "west": {Invariants: true}}}
 		scan.invariants(t.Context(), r.Regions)
 		if len(rep.Skipped) > 0 || len(rep.Findings) != min(len(c.want), 1) || c.want != "" && !strings.Contains(rep.Findings[0].Text, c.want) {
 			t.Errorf("%s: %+v, skipped %v", name, rep.Findings, rep.Skipped)

@@ -6,29 +6,15 @@ import (
 
 	"github.com/lockstep-tx/lockstep/region/plans"
 	"github.com/lockstep-tx/lockstep/region/protocol"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/messages"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/remote"
 )
 
-// The messages of protocol.Inspect.
-type (
-	inspected = protocol.Inspected
-	booked    = protocol.Books
-	leg       = protocol.Leg
-	// posting is one entry, or what a payload does to one account.
-	posting = protocol.Effect
-)
-
-// effects are what a payload's confirm does, as its participant says.
-type effects struct {
-	Known bool      `json:"known"`
-	Legs  []posting `json:"legs"`
-	Error string    `json:"error"`
-}
-
-// case3 is one branch as tier 3 judges it: what was decided, what the barrier has, what the books have, what the payload says.
-type case3 struct {
+// branchCase is one branch as tier 3 judges it: what was decided, what the barrier has, what the books have, what the payload says.
+type branchCase struct {
 	*asked
-	in        *inspected
-	want      *effects
+	in        *protocol.Inspected
+	want      *messages.Effects
 	home      bool // the account's home is here
 	confirmed bool
 	cancelled bool
@@ -39,11 +25,11 @@ type case3 struct {
 }
 
 // tried says whether the barrier proves that the branch's try ran here: a row that a cancel or a fence has written keeps one away.
-func (c *case3) tried() bool { return c.in.Tried() }
+func (c *branchCase) tried() bool { return c.in.Tried() }
 
 // untried says whether nobody has checked here that the money is there. Where the books cannot be asked, only the try's own row
 // says that somebody has.
-func (c *case3) untried() bool {
+func (c *branchCase) untried() bool {
 	if c.in.Books == nil {
 		return !c.tried()
 	}
@@ -51,7 +37,7 @@ func (c *case3) untried() bool {
 }
 
 // holds says whether a branch still holds here that was not cancelled. Without books the barrier's rows say it.
-func (c *case3) holds() bool {
+func (c *branchCase) holds() bool {
 	if c.in.Books == nil {
 		return c.home && c.tried() && !c.cancelled
 	}
@@ -59,14 +45,14 @@ func (c *case3) holds() bool {
 }
 
 // judge compares a decision with what a participant has of one of its branches.
-func (r *Reconciler) judge(region, name string, a *asked, in *inspected, want *effects) *Finding {
+func (r *Scanner) judge(region, name string, a *asked, in *protocol.Inspected, want *messages.Effects) *Finding {
 	n := r.Table.AccountSlot(a.b.URL, a.b.Account, a.b.Payload, a.tx.Slot)
-	if p := r.Table.Named(name); p != nil && barrierOnly(p, region) {
+	if p := r.Table.Named(name); p != nil && remote.BarrierOnly(p, region) {
 		return r.judgeBarrier(region, p, n, a, in)
 	}
-	c := &case3{asked: a, in: in, want: want, home: r.Owners[n].Region == "" || r.Owners[n].Region == region}
+	c := &branchCase{asked: a, in: in, want: want, home: r.Owners[n].Region == "" || r.Owners[n].Region == region}
 	c.confirmed, c.cancelled, c.state = in.Confirmed(), in.Cancelled(), in.State()
-	f := &Finding{Region: region, Gid: a.tx.Gid, Branch: a.b.ID, Participant: name, Slot: a.tx.Slot, Account: a.b.Account, absent: in.Absent()}
+	f := &Finding{Region: region, Gid: a.tx.Gid, Branch: a.b.ID, Participant: name, Slot: a.tx.Slot, Account: a.b.Account, Scan: scanNotes{Absent: in.Absent()}}
 	if f.Account == "" && want.Known && len(want.Legs) > 0 {
 		f.Account = want.Legs[0].Account
 	}
@@ -79,32 +65,32 @@ func (r *Reconciler) judge(region, name string, a *asked, in *inspected, want *e
 	}
 	c.compareBranch(f)
 	if f.Evidence == nil { // for whoever decides; the payload is in what would be sent again
-		f.Evidence, _ = json.Marshal(map[string]any{"decision": word(a.tx.Commit), "says": want, "has": in,
+		f.Evidence, _ = json.Marshal(map[string]any{"decision": DecisionName(a.tx.Commit), "says": want, "has": in,
 			"resend": resend{Path: a.rest, Payload: a.b.Payload, AccountSlot: n, Commit: a.tx.Commit}}) // maps and texts
 	}
 	return f
 }
 
 // judged fills in what is wrong; false where nothing is.
-func (c *case3) judged(f *Finding, accountSlot int) bool {
+func (c *branchCase) judged(f *Finding, accountSlot int) bool {
 	switch {
 	case c.in.Forgotten && (c.in.Books == nil || !c.tx.Commit && c.state == "voided"):
 		return false
 	case c.in.Forgotten && c.tx.Commit && c.state == "posted":
 		return c.posted(f)
 	case c.confirmed && c.cancelled, c.state == "posted" && c.cancelled, c.state == "voided" && c.confirmed:
-		f.Class, f.Text = BothApplied, fmt.Sprintf("the decision is %s, the barrier has %v and the books say %q: both were applied, and to take one back may overdraw", word(c.tx.Commit), c.in.Ops, c.state)
+		f.Class, f.Text = BothApplied, fmt.Sprintf("the decision is %s, the barrier has %v and the books say %q: both were applied, and to take one back may overdraw", DecisionName(c.tx.Commit), c.in.Ops, c.state)
 	case c.tx.Commit && (c.cancelled || c.state == "voided"), !c.tx.Commit && (c.confirmed || c.state == "posted"):
-		f.Class, f.Text = StatusFlipped, fmt.Sprintf("the decision is %s, the barrier has %v and the books say %q: evidence against evidence", word(c.tx.Commit), c.in.Ops, c.state)
+		f.Class, f.Text = StatusFlipped, fmt.Sprintf("the decision is %s, the barrier has %v and the books say %q: evidence against evidence", DecisionName(c.tx.Commit), c.in.Ops, c.state)
 	case c.tx.Commit && c.confirmed && c.state == "posted":
 		return c.posted(f)
 	case c.tx.Commit && c.confirmed, !c.tx.Commit && c.cancelled && c.state == "pending":
-		f.Class, f.Text = EffectMissing, fmt.Sprintf("the decision is %s and the barrier has it, but %s", word(c.tx.Commit), c.entryProblem())
-		f.Facts = fmt.Sprintf("the decision is %s and the barrier has it, but the books say %q: a repeat would run nothing", word(c.tx.Commit), c.state) // Older decisions have these.
-		f.proposes("do the effect again behind its barrier row", c.restore("effect"))
+		f.Class, f.Text = EffectMissing, fmt.Sprintf("the decision is %s and the barrier has it, but %s", DecisionName(c.tx.Commit), c.entryProblem())
+		f.Facts = fmt.Sprintf("the decision is %s and the barrier has it, but the books say %q: a repeat would run nothing", DecisionName(c.tx.Commit), c.state) // Older decisions have these.
+		f.Propose("do the effect again behind its barrier row", c.restore("effect"))
 	case c.tx.Commit && c.state == "posted", !c.tx.Commit && c.state == "voided" && !c.cancelled:
-		f.Class, f.Text = RowMissing, fmt.Sprintf("the decision is %s and the books say %q, but the barrier does not know of it: a repeat might do it again", word(c.tx.Commit), c.state)
-		f.proposes("write the barrier row again", c.restore("row"))
+		f.Class, f.Text = RowMissing, fmt.Sprintf("the decision is %s and the books say %q, but the barrier does not know of it: a repeat might do it again", DecisionName(c.tx.Commit), c.state)
+		f.Propose("write the barrier row again", c.restore("row"))
 	case c.tx.Commit && c.home && c.untried():
 		f.Class, f.Text = NeverTried, "the decision is commit, and the account's home has neither a barrier row nor a hold: nobody has checked that the money is there"
 		if c.in.Books == nil {
@@ -112,12 +98,12 @@ func (c *case3) judged(f *Finding, accountSlot int) bool {
 		}
 	case c.tx.Commit:
 		f.Class, f.Text = LostConfirm, fmt.Sprintf("the decision is commit, and the branch is not confirmed here (books: %q)", c.state)
-		f.proposes("send the confirm again", resend{Path: c.rest, Payload: c.b.Payload, AccountSlot: accountSlot, Commit: true})
+		f.Propose("send the confirm again", resend{Path: c.rest, Payload: c.b.Payload, AccountSlot: accountSlot, Commit: true})
 	case c.holds() && c.movable:
 		f.Class, f.Text = LostCancel, "the decision is abort, and the barrier has a try and no cancel; the books cannot be asked, and the hold may have gone when the account moved"
 	case c.holds():
 		f.Class, f.Text = LostCancel, "the decision is abort, and the branch still holds here"
-		f.proposes("send the cancel again", resend{Path: c.rest, Payload: c.b.Payload, AccountSlot: accountSlot})
+		f.Propose("send the cancel again", resend{Path: c.rest, Payload: c.b.Payload, AccountSlot: accountSlot})
 	default:
 		return false
 	}
@@ -134,7 +120,7 @@ type restore struct {
 	Payload []byte `json:"payload,omitempty"`
 }
 
-func (c *case3) restore(what string) restore {
+func (c *branchCase) restore(what string) restore {
 	op := "cancel"
 	if c.tx.Commit {
 		op = "confirm"
@@ -144,18 +130,18 @@ func (c *case3) restore(what string) restore {
 
 // mend is the evidence of a branch whose rows are wrong: what the participant's books are asked to do.
 type mend struct {
-	Do     string    `json:"do"`
-	Gid    string    `json:"gid"`
-	Branch string    `json:"branch"`
-	ID     string    `json:"id,omitempty"`
-	Want   []posting `json:"want,omitempty"`
+	Do     string            `json:"do"`
+	Gid    string            `json:"gid"`
+	Branch string            `json:"branch"`
+	ID     string            `json:"id,omitempty"`
+	Want   []protocol.Effect `json:"want,omitempty"`
 	// Path and Payload are the record's, for replacePlan.
 	Path    string `json:"path,omitempty"`
 	Payload []byte `json:"payload,omitempty"`
 }
 
-// proposes makes evidence and what would be done with it.
-func (f *Finding) proposes(repair string, evidence any) {
+// Propose makes evidence and what would be done with it.
+func (f *Finding) Propose(repair string, evidence any) {
 	raw, err := json.Marshal(evidence)
 	if err == nil {
 		f.Repair, f.Evidence = repair, raw
@@ -164,9 +150,9 @@ func (f *Finding) proposes(repair string, evidence any) {
 
 const unprovenText = "; no chain proves the record that says so"
 
-// unproven leaves a call, or an effect, that was lost to a person where no chain proves the record that says so: money would move by what anybody may
+// MarkUnproven leaves a call, or an effect, that was lost to a person where no chain proves the record that says so: money would move by what anybody may
 // have written into the journal, and a copy has nothing else to hold it against.
-func (f *Finding) unproven() {
+func (f *Finding) MarkUnproven() {
 	if f.Class != LostConfirm && f.Class != LostCancel && f.Class != NeverTried && f.lostEffect() == "" && !f.replacesPlan() {
 		return
 	}
@@ -192,7 +178,7 @@ func (f *Finding) lostEffect() string {
 
 // posted judges a branch that all have as confirmed: whether its rows are what its payload says, once. Where the participant
 // does not say, or a branch has several legs, its book's own check is all there is.
-func (c *case3) posted(f *Finding) bool {
+func (c *branchCase) posted(f *Finding) bool {
 	b := c.in.Books
 	if b == nil || !c.want.Known || len(c.want.Legs) != 1 || len(b.Legs) > 1 {
 		return false
@@ -200,13 +186,13 @@ func (c *case3) posted(f *Finding) bool {
 	want := c.want.Legs[0]
 	f.Account = want.Account
 	if f.Class = classOfDifference(b, want); f.Class != "" {
-		f.shifts = shifts(b, want)
+		f.Scan.Shifts = shifts(b, want)
 		f.Text = fmt.Sprintf("the payload %s; the books have the legs %v and the entries %v", want, b.Legs, b.Entries)
 		if c.keepsPayloads || plans.Has(c.b.Payload) {
 			c.otherPlan(f)
 			return true
 		}
-		f.proposes("set the transfer and its entries to what the payload says, where the try's digest proves it",
+		f.Propose("set the transfer and its entries to what the payload says, where the try's digest proves it",
 			mend{Do: "legs", Gid: c.tx.Gid, Branch: c.b.ID, Want: c.want.Legs})
 		return true
 	}
@@ -217,7 +203,7 @@ func (c *case3) posted(f *Finding) bool {
 		f.Class = AppliedTwice
 	}
 	f.Text = fmt.Sprintf("the payload %s once; the books have it under %s:%s and once more under %v", want, c.tx.Gid, c.b.ID, b.Again)
-	f.proposes("take the second posting back by a reversal", mend{Do: "reverse", Gid: c.tx.Gid, Branch: c.b.ID, ID: b.Again[0]})
+	f.Propose("take the second posting back by a reversal", mend{Do: "reverse", Gid: c.tx.Gid, Branch: c.b.ID, ID: b.Again[0]})
 	return true
 }
 
@@ -225,13 +211,13 @@ func (c *case3) posted(f *Finding) bool {
 const replacePlan = "plan"
 
 // otherPlan completes the finding of a branch that was posted with another plan than its record has.
-func (c *case3) otherPlan(f *Finding) {
+func (c *branchCase) otherPlan(f *Finding) {
 	f.Text += "; a failover has hidden the transaction, and its repeat was planned anew or altered"
 	if c.home {
 		f.Text += "; the account's home has this posting, so offset the difference with a new transaction"
 		return
 	}
-	f.proposes("post the record's plan instead", mend{Do: replacePlan, Gid: c.tx.Gid, Branch: c.b.ID, Path: c.rest, Payload: c.b.Payload})
+	f.Propose("post the record's plan instead", mend{Do: replacePlan, Gid: c.tx.Gid, Branch: c.b.ID, Path: c.rest, Payload: c.b.Payload})
 }
 
 // replacesPlan reports whether a finding's repair is replacePlan.
@@ -241,7 +227,7 @@ func (f *Finding) replacesPlan() bool {
 }
 
 // differs names how a posted branch's leg and entries are not what its payload says; "" where they are.
-func classOfDifference(b *booked, want posting) Class {
+func classOfDifference(b *protocol.Books, want protocol.Effect) Class {
 	if len(b.Legs) != 1 || len(b.Entries) != 2 || b.Entries[0].Debit == b.Entries[1].Debit {
 		return EffectMissing // of a branch that is posted
 	}
@@ -290,7 +276,7 @@ type resend struct {
 	Commit      bool   `json:"commit"`
 }
 
-func word(commit bool) string {
+func DecisionName(commit bool) string {
 	if commit {
 		return "commit"
 	}

@@ -11,12 +11,13 @@ import (
 	"strings"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/messages"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
 // This file follows up the accounts whose replica has other postings than their home. A scan cannot compare their states.
 // Replication normally ends that within a moment. If it does not, the replica lacks postings, however old they are.
-// A scan on demand waits for a few seconds. A watch reads them again with each window; see followed.go.
+// A scan on demand waits for a few seconds. A watch reads them again with each window.
 
 const (
 	followUpEvery = 250 * time.Millisecond
@@ -124,8 +125,8 @@ func (s *accountScan) notePostings(all regionDigests, id string) {
 	}
 }
 
-func (rep *Report) tooManyDiffer(name string) {
-	rep.partial("accounts of %s: more than %d replicas have other postings than their home, and the rest were not compared with it", name, maxFollowedUp)
+func (rep *ScanReport) tooManyDiffer(name string) {
+	rep.NotePartial("accounts of %s: more than %d replicas have other postings than their home, and the rest were not compared with it", name, maxFollowedUp)
 }
 
 // reread compares the differing accounts again, including their states if they now have the same postings.
@@ -136,12 +137,12 @@ func (s *accountScan) reread(ctx context.Context) {
 	}
 	slices.Sort(ids)
 	s.rereading = true
-	for page := range slices.Chunk(slices.Compact(ids), accountsPerPage) {
+	for page := range slices.Chunk(slices.Compact(ids), messages.AccountsPerPage) {
 		s.comparePage(ctx, page, nil, true)
 	}
 }
 
-// followUp reads the differing accounts again until they are equal, or Reconciler.AwaitReplicas has passed. It reports the others.
+// followUp reads the differing accounts again until they are equal, or Scanner.AwaitReplicas has passed. It reports the others.
 func (s *accountScan) followUp(ctx context.Context) {
 	if s.AwaitReplicas == 0 {
 		return
@@ -169,7 +170,7 @@ func (s *accountScan) followUp(ctx context.Context) {
 			s.name, region, len(accounts), strings.Join(accounts[:min(3, len(accounts))], "; "), s.name, region)
 	}
 	if busy > 0 {
-		s.rep.partial("accounts of %s: %d replicas were not compared with their home, because postings kept arriving", s.name, busy)
+		s.rep.NotePartial("accounts of %s: %d replicas were not compared with their home, because postings kept arriving", s.name, busy)
 	}
 }
 
@@ -180,7 +181,7 @@ func (s *accountScan) caughtUp(ctx context.Context, region string) bool {
 		LagMillis int64 `json:"lag_ms"`
 	}
 	var status struct{ Origins []origin }
-	if err := s.get(ctx, s.rep, region, "/v1/region/status", &status); err != nil {
+	if err := s.Get(ctx, s.rep, region, "/v1/region/status", &status); err != nil {
 		return true
 	}
 	return !slices.ContainsFunc(status.Origins, func(o origin) bool { return o.LagMillis > caughtUpMillis })

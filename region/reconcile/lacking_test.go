@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/region/protocol"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/drifttest"
 	"github.com/lockstep-tx/lockstep/region/registry"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
@@ -51,9 +52,9 @@ func (p *oneAccount) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 // watchOneAccount returns a watch of an account that has two postings in its home, east, and one in west.
-func watchOneAccount(t *testing.T) (w *Watch, east, west *oneAccount) {
-	p := newPair(t, 0, 0)
-	w, _, _ = p.watch(time.Second)
+func watchOneAccount(t *testing.T) (w *Scheduler, east, west *oneAccount) {
+	p := drifttest.NewPair(t, 0, 0)
+	w, _, _ = newWatch(p, time.Second)
 	w.Interval, w.Settle, w.KeepUp, w.whole = time.Millisecond, 0, true, whole{}
 	east, west = &oneAccount{t: t}, &oneAccount{t: t}
 	east.sum.Store(2)
@@ -64,8 +65,8 @@ func watchOneAccount(t *testing.T) (w *Watch, east, west *oneAccount) {
 		t.Cleanup(server.Close)
 		endpoints[region] = server.URL
 	}
-	w.Rec.Table = registry.NewTable([]registry.Participant{{Name: "cards", Endpoints: endpoints, Can: &registry.Capabilities{Apply: true}}})
-	w.Rec.Owners[slot.Of("ann")].Region = "east"
+	w.Scanner.Table = registry.NewTable([]registry.Participant{{Name: "cards", Endpoints: endpoints, Can: &registry.Capabilities{Apply: true}}})
+	w.Scanner.Owners[slot.Of("ann")].Region = "east"
 	if err := w.load(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -73,7 +74,7 @@ func watchOneAccount(t *testing.T) (w *Watch, east, west *oneAccount) {
 }
 
 // scanWindows calls between before each of some windows, and returns the unresolved findings.
-func scanWindows(t *testing.T, w *Watch, between func()) (unresolved []Finding) {
+func scanWindows(t *testing.T, w *Scheduler, between func()) (unresolved []Finding) {
 	t.Helper()
 	for range 6 {
 		between()
@@ -132,26 +133,26 @@ func TestAScanComparesTheStateOfAReplicaThatCatchesUp(t *testing.T) {
 	w, _, west := watchOneAccount(t)
 	west.perRead.Store(1)
 	west.stateError.Store(5)
-	w.Rec.AwaitReplicas = time.Minute
-	rep, err := w.Rec.Detect(t.Context(), base, base+1)
+	w.Scanner.AwaitReplicas = time.Minute
+	rep, err := w.Scanner.Detect(t.Context(), drifttest.Base, drifttest.Base+1)
 	if err != nil || len(rep.Findings) != 1 || !strings.Contains(rep.Findings[0].Text, "a different state") || rep.Accounts != 1 {
 		t.Errorf("%+v, %v", rep, err)
 	}
 }
 
 func TestAWatchReportsNoPostingThatMayStillArrive(t *testing.T) {
-	for name, cause := range map[string]func(w *Watch, east, west *oneAccount){
-		"the replica is always one posting behind": func(_ *Watch, east, west *oneAccount) {
+	for name, cause := range map[string]func(w *Scheduler, east, west *oneAccount){
+		"the replica is always one posting behind": func(_ *Scheduler, east, west *oneAccount) {
 			west.sum.Store(east.sum.Load())
 			east.sum.Add(east.sum.Load())
 		},
-		"its transaction is half posted": func(w *Watch, _, _ *oneAccount) {
-			w.Rec.SettledTo = func(context.Context) int64 { return w.From }
+		"its transaction is half posted": func(w *Scheduler, _, _ *oneAccount) {
+			w.Scanner.SettledTo = func(context.Context) int64 { return w.From }
 		},
-		"an earlier transaction is still replicating": func(w *Watch, _, _ *oneAccount) {
-			w.at.Again = []Due{{Span: Span{w.From, w.From + 1}, Open: true}}
+		"an earlier transaction is still replicating": func(w *Scheduler, _, _ *oneAccount) {
+			w.at.Again = []Due{{Span: Span{From: w.From, To: w.From + 1}, Open: true}}
 		},
-		"a failed region has not recovered": func(w *Watch, _, _ *oneAccount) { w.Rec.Owners[slot.Of("ann")].Lost = 101 },
+		"a failed region has not recovered": func(w *Scheduler, _, _ *oneAccount) { w.Scanner.Owners[slot.Of("ann")].Lost = 101 },
 	} {
 		t.Run(name, func(t *testing.T) {
 			w, east, west := watchOneAccount(t)
@@ -178,7 +179,7 @@ func TestAWatchAddsNoFindingToOneThatExplainsTheAccount(t *testing.T) {
 	if found := scanWindows(t, w, func() {}); len(found) != 1 || found[0].Class != NeverTried {
 		t.Fatalf("the findings are %+v", found)
 	}
-	if err := w.Rec.Decide(t.Context(), w.Arbiter, &saved[0], Decision{What: Accept}); err != nil {
+	if err := new(Repairer).Decide(t.Context(), w.Arbiter, &saved[0], Decision{What: Accept}); err != nil {
 		t.Fatal(err)
 	}
 	if found := scanWindows(t, w, func() {}); len(found) > 0 {

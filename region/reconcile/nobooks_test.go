@@ -14,35 +14,18 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
-	"github.com/lockstep-tx/lockstep/coordinator/txn"
 	"github.com/lockstep-tx/lockstep/region/arbiter/arbitertest"
 	"github.com/lockstep-tx/lockstep/region/journal/sample"
 	"github.com/lockstep-tx/lockstep/region/protocol"
-	"github.com/lockstep-tx/lockstep/region/registry"
-	"github.com/lockstep-tx/lockstep/region/slot"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/drifttest"
 )
 
 // bare are participants with apply whose books cannot be asked: all that is known of their branches is the barrier's rows. The
 // accounts' home is east.
-func bare(p *pair, movable bool) (*books, *Reconciler) {
-	p.t.Helper()
-	b := newBooks(p)
-	for key, in := range b.has {
-		in.Books = nil
-		in.Ops = map[string]string{"try": "try", "cancel": "cancel"}
-		if slices.ContainsFunc(p.rows, func(row engine.Row) bool { return string(row.Gid) == in.Gid && row.Phase == txn.PhaseCommitted }) {
-			in.Ops = map[string]string{"try": "try", "confirm": "confirm"}
-		}
-		b.has[key] = in
-	}
-	r := p.reconciler()
-	r.HTTP = &http.Client{Transport: b}
-	r.Owners = &slot.Map{}
-	for n := range r.Owners {
-		r.Owners[n] = slot.Owner{Region: "east", Epoch: 101}
-	}
-	r.Table = registry.NewTable([]registry.Participant{{Name: "ledger", Can: &registry.Capabilities{Apply: true, Movable: movable}, AccountField: "account",
-		Endpoints: map[string]string{"east": "http://ledger.pay.example:8080/api/v1/ledger", "west": "http://ledger.west.example/ledger"}}})
+func bare(p *drifttest.Pair, movable bool) (*drifttest.Books, *Reconciler) {
+	r := newReconciler(p)
+	b, table := drifttest.BarrierOnlyLedger(p, r.Owners, movable)
+	r.HTTP, r.Table = &http.Client{Transport: b}, table
 	return b, r
 }
 
@@ -66,14 +49,14 @@ func TestWithoutBooksOnlyWhatTheBarrierProvesIsRepaired(t *testing.T) {
 		{"a late try is kept away", aborted, false, map[string]string{"try": "fence"}, ""},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			p := newPair(t, 40, 0)
-			p.copied()
+			p := drifttest.NewPair(t, 40, 0)
+			p.Copied()
 			b, r := bare(p, tc.movable)
-			key := string(p.rows[tc.row].Gid) + " 01"
-			in := b.has[key]
+			key := string(p.Rows[tc.row].Gid) + " 01"
+			in := b.Has[key]
 			in.Ops = tc.ops
-			b.has[key] = in
-			rep, err := r.Detect(t.Context(), base, base+1_000_000)
+			b.Has[key] = in
+			rep, err := r.Detect(t.Context(), drifttest.Base, drifttest.Base+1_000_000)
 			if err != nil || rep.Branches == 0 {
 				t.Fatalf("%+v, %v", rep, err)
 			}
@@ -95,14 +78,14 @@ func TestWithoutBooksOnlyWhatTheBarrierProvesIsRepaired(t *testing.T) {
 // A person who has seen that the hold stands has the cancel sent; nothing else can be done of it but to leave it.
 func TestALostCancelThatTheBarrierDoesNotProveIsSentByAPerson(t *testing.T) {
 	a, _ := arbitertest.Start(t)
-	p := newPair(t, 40, 0)
-	p.copied()
+	p := drifttest.NewPair(t, 40, 0)
+	p.Copied()
 	b, r := bare(p, true)
-	key := string(p.rows[10].Gid) + " 01"
-	in := b.has[key]
+	key := string(p.Rows[10].Gid) + " 01"
+	in := b.Has[key]
 	in.Ops = map[string]string{"try": "try"}
-	b.has[key] = in
-	rep, err := r.Detect(t.Context(), base, base+1_000_000)
+	b.Has[key] = in
+	rep, err := r.Detect(t.Context(), drifttest.Base, drifttest.Base+1_000_000)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -111,7 +94,7 @@ func TestALostCancelThatTheBarrierDoesNotProveIsSentByAPerson(t *testing.T) {
 		t.Fatalf("%+v, %v", list, err)
 	}
 	var sent []string
-	r.HTTP = &http.Client{Transport: heard{&sent}}
+	r.HTTP = &http.Client{Transport: drifttest.Heard{Paths: &sent}}
 	if err := r.Decide(t.Context(), a, &list[0], Decision{What: Cancel, Reason: "the hold stands", Who: "ann"}); err != nil || list[0].Status != Repaired {
 		t.Fatalf("%+v, %v", list[0], err)
 	}
@@ -120,37 +103,19 @@ func TestALostCancelThatTheBarrierDoesNotProveIsSentByAPerson(t *testing.T) {
 	}
 }
 
-// heard is a participant that notes its branch calls, and shows the last one to an inspection.
-type heard struct{ paths *[]string }
-
-func (h heard) RoundTrip(r *http.Request) (*http.Response, error) {
-	w := httptest.NewRecorder()
-	if !strings.HasSuffix(r.URL.Path, protocol.Inspect) {
-		*h.paths = append(*h.paths, r.URL.Path)
-		return w.Result(), nil
-	}
-	ops := map[string]string{}
-	for _, path := range *h.paths {
-		op := strings.Replace(path[strings.LastIndex(path, "/")+1:], "apply", "confirm", 1)
-		ops[op] = op
-	}
-	err := json.NewEncoder(w).Encode([]inspected{{Ops: ops}})
-	return w.Result(), err
-}
-
 // TestARecordThatNoChainProvesMovesNoMoney: somebody writes a committed transaction into a journal, with a credit to a copy. A copy has no hold
 // to compare it with, and a person decides.
 func TestARecordThatNoChainProvesMovesNoMoney(t *testing.T) {
-	p := newPair(t, 40, 0)
-	p.copied()
+	p := drifttest.NewPair(t, 40, 0)
+	p.Copied()
 	_, r := bare(p, false)
 	var forger sample.Maker
 	forger.Epoch = 101
-	forged := forger.Row(sample.Payment{Gid: "{t0}forged", BegunAt: base + 50})
-	if err := p.west.j.Append(t.Context(), []engine.Row{forged}); err != nil {
+	forged := forger.Row(sample.Payment{Gid: "{t0}forged", BegunAt: drifttest.Base + 50})
+	if err := p.West.Journal.Append(t.Context(), []engine.Row{forged}); err != nil {
 		t.Fatal(err)
 	}
-	rep, err := r.Detect(t.Context(), base, base+1_000_000)
+	rep, err := r.Detect(t.Context(), drifttest.Base, drifttest.Base+1_000_000)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -168,8 +133,8 @@ func TestARecordThatNoChainProvesMovesNoMoney(t *testing.T) {
 			t.Errorf("a person may %v", f.Options())
 		}
 		var sent []string
-		r.HTTP = &http.Client{Transport: heard{&sent}}
-		if _, err := r.asDecided(t.Context(), &f); err != nil || len(sent) != 1 || !strings.HasSuffix(sent[0], "/apply") {
+		r.HTTP = &http.Client{Transport: drifttest.Heard{Paths: &sent}}
+		if _, err := r.repairer().asDecided(t.Context(), &f); err != nil || len(sent) != 1 || !strings.HasSuffix(sent[0], "/apply") {
 			t.Errorf("a person has it sent: %q, %v", sent, err)
 		}
 	}
@@ -182,15 +147,17 @@ func TestARecordThatNoChainProvesMovesNoMoney(t *testing.T) {
 // that the books have lost. What it would post stands in that record alone.
 func TestABarrierRowProvesNoAmount(t *testing.T) {
 	a, _ := arbitertest.Start(t)
-	p := newPair(t, 40, 0)
-	p.copied()
-	b, r := bare(p, false)
+	p := drifttest.NewPair(t, 40, 0)
+	p.Copied()
+	r := newScanner(p)
+	b, table := drifttest.BarrierOnlyLedger(p, r.Owners, false)
+	r.HTTP, r.Table = &http.Client{Transport: b}, table
 	forger := sample.Maker{Epoch: 101}
-	if err := p.west.j.Append(t.Context(), []engine.Row{forger.Row(sample.Payment{Gid: "{t0}forged", BegunAt: base + 50})}); err != nil {
+	if err := p.West.Journal.Append(t.Context(), []engine.Row{forger.Row(sample.Payment{Gid: "{t0}forged", BegunAt: drifttest.Base + 50})}); err != nil {
 		t.Fatal(err)
 	}
-	b.has["{t0}forged 01"] = inspected{Ops: map[string]string{"confirm": "confirm"}, Books: &booked{}}
-	rep, err := r.Detect(t.Context(), base, base+1_000_000)
+	b.Has["{t0}forged 01"] = protocol.Inspected{Ops: map[string]string{"confirm": "confirm"}, Books: &protocol.Books{}}
+	rep, err := r.Detect(t.Context(), drifttest.Base, drifttest.Base+1_000_000)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -210,8 +177,8 @@ func TestABarrierRowProvesNoAmount(t *testing.T) {
 		t.Errorf("%+v, %v", lost, err)
 	}
 	var sent []string
-	r.HTTP = &http.Client{Transport: heard{&sent}}
-	err = r.Decide(t.Context(), a, f, Decision{What: Confirm, Reason: "the client was told so", Who: "ann"})
+	r.HTTP = &http.Client{Transport: drifttest.Heard{Paths: &sent}}
+	err = (&Repairer{Client: r.Client, Owners: r.Owners}).Decide(t.Context(), a, f, Decision{What: Confirm, Reason: "the client was told so", Who: "ann"})
 	if err != nil || len(sent) != 1 || !strings.HasSuffix(sent[0], "/lockstep/restore") {
 		t.Errorf("a person has it done: %q, %v", sent, err)
 	}
@@ -231,61 +198,61 @@ func (s saying) RoundTrip(r *http.Request) (*http.Response, error) {
 }
 
 // hiccup is a region that leaves questions for records unanswered.
-type hiccup struct{ *pair }
+type hiccup struct{ *drifttest.Pair }
 
 // Get is Asker's.
 func (h hiccup) Get(ctx context.Context, region, path string) ([]byte, error) {
 	if strings.HasPrefix(path, "/v1/drift/row") {
 		return nil, errors.New("503")
 	}
-	return h.pair.Get(ctx, region, path)
+	return h.Pair.Get(ctx, region, path)
 }
 
 // TestAQuestionWithoutAnAnswerProvesNothingOfARecord: a lost confirm keeps its repair, which the next look finds; this one says that it has
 // not seen all.
 func TestAQuestionWithoutAnAnswerProvesNothingOfARecord(t *testing.T) {
-	p := newPair(t, 40, 0)
-	p.copied()
+	p := drifttest.NewPair(t, 40, 0)
+	p.Copied()
 	b, r := bare(p, false)
-	key := string(p.rows[12].Gid) + " 01"
-	in := b.has[key]
+	key := string(p.Rows[12].Gid) + " 01"
+	in := b.Has[key]
 	in.Ops = map[string]string{"try": "try"}
-	b.has[key] = in
+	b.Has[key] = in
 	r.Ask = hiccup{p}
-	if rep, err := r.Detect(t.Context(), base, base+1_000_000); err != nil || len(rep.Findings) != 0 || len(rep.Skipped) == 0 {
+	if rep, err := r.Detect(t.Context(), drifttest.Base, drifttest.Base+1_000_000); err != nil || len(rep.Findings) != 0 || len(rep.Skipped) == 0 {
 		t.Errorf("without an answer: %+v, %v", rep, err)
 	}
 	r.Ask = p
-	if rep, err := r.Detect(t.Context(), base, base+1_000_000); err != nil || len(rep.Findings) != 2 || rep.Findings[0].Repair == "" || len(rep.Skipped) != 0 {
+	if rep, err := r.Detect(t.Context(), drifttest.Base, drifttest.Base+1_000_000); err != nil || len(rep.Findings) != 2 || rep.Findings[0].Repair == "" || len(rep.Skipped) != 0 {
 		t.Errorf("with one: %+v, %v", rep, err)
 	}
 }
 
 // cleaned is heard, with a barrier that has deleted rows by age.
-type cleaned struct{ heard }
+type cleaned struct{ drifttest.Heard }
 
 func (c cleaned) RoundTrip(r *http.Request) (*http.Response, error) {
-	if len(*c.paths) > 0 || !strings.HasSuffix(r.URL.Path, protocol.Inspect) {
-		return c.heard.RoundTrip(r)
+	if len(*c.Paths) > 0 || !strings.HasSuffix(r.URL.Path, protocol.Inspect) {
+		return c.Heard.RoundTrip(r)
 	}
 	w := httptest.NewRecorder()
-	err := json.NewEncoder(w).Encode([]inspected{{KeptSinceMillis: base + 1_000_000}})
+	err := json.NewEncoder(w).Encode([]protocol.Inspected{{KeptSinceMillis: drifttest.Base + 1_000_000}})
 	return w.Result(), err
 }
 
 func TestOnlyAnOperatorResendsABranchWhoseRowsMayBeCleaned(t *testing.T) {
-	p := newPair(t, 40, 0)
-	p.copied()
+	p := drifttest.NewPair(t, 40, 0)
+	p.Copied()
 	_, r := bare(p, false)
 	var sent []string
-	r.HTTP = &http.Client{Transport: cleaned{heard{&sent}}}
-	f := &Finding{Class: LostConfirm, Status: Open, Region: "west", Participant: "ledger", Gid: string(p.rows[12].Gid), Branch: "01"}
-	f.proposes("send the confirm again", resend{Path: "/pay/confirm", Commit: true})
-	if _, err := r.repair(t.Context(), f); !errors.Is(err, ErrRefused) || len(sent) > 0 {
+	r.HTTP = &http.Client{Transport: cleaned{drifttest.Heard{Paths: &sent}}}
+	f := &Finding{Class: LostConfirm, Status: Open, Region: "west", Participant: "ledger", Gid: string(p.Rows[12].Gid), Branch: "01"}
+	f.Propose("send the confirm again", resend{Path: "/pay/confirm", Commit: true})
+	if _, err := r.repairer().repair(t.Context(), f); !errors.Is(err, ErrRefused) || len(sent) > 0 {
 		t.Errorf("an automatic repair sent %q; error: %v", sent, err)
 	}
 	f.Status = Quarantined
-	if _, err := r.repair(t.Context(), f); err != nil || len(sent) != 1 {
+	if _, err := r.repairer().repair(t.Context(), f); err != nil || len(sent) != 1 {
 		t.Errorf("an operator's repair sent %q; error: %v", sent, err)
 	}
 }

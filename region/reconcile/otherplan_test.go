@@ -4,12 +4,15 @@ import (
 	"encoding/json"
 	"strings"
 	"testing"
+
+	"github.com/lockstep-tx/lockstep/region/protocol"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/messages"
 )
 
 func TestOnlyAReplicaIsRepairedToThePlanOfAProvenRecord(t *testing.T) {
 	const payload = `{"lockstep_plan":{}}`
 	judge := func(home bool) *Finding {
-		c := &case3{asked: &asked{tx: &Finished{Gid: "g", Commit: true}, b: &FinishedBranch{ID: "1", Payload: []byte(payload)}}, in: &inspected{}, want: &effects{}, home: home}
+		c := &branchCase{asked: &asked{tx: &Finished{Gid: "g", Commit: true}, b: &FinishedBranch{ID: "1", Payload: []byte(payload)}}, in: &protocol.Inspected{}, want: &messages.Effects{}, home: home}
 		const books = `{"state":"posted","legs":[{"credit":"ann","amount":10}],"entries":[{"account":"ann","amount":10},{"amount":10,"debit":true}]}`
 		for text, into := range map[string]any{books: &c.in.Books, `{"known":true,"legs":[{"account":"ann","amount":12}]}`: c.want} {
 			if err := json.Unmarshal([]byte(text), into); err != nil {
@@ -30,7 +33,7 @@ func TestOnlyAReplicaIsRepairedToThePlanOfAProvenRecord(t *testing.T) {
 	if err := json.Unmarshal(f.Evidence, &order); err != nil || f.Repair == "" || order.Do != replacePlan || string(order.Payload) != payload {
 		t.Errorf("in a replica: %+v, %v", f, err)
 	}
-	if f.unproven(); f.Repair != "" {
+	if f.MarkUnproven(); f.Repair != "" {
 		t.Errorf("an unproven record is the source of %q", f.Repair)
 	}
 }

@@ -16,20 +16,6 @@ const outlivedFacts = "only its outcomes are kept by now"
 // outlived says whether a finding stands for others that nobody can list any more.
 func (f *Finding) outlived() bool { return f.Rest != "" && f.Facts == outlivedFacts }
 
-// wholeFrom is from when on (unix ms) there is something to compare; 0: always.
-func (r *Reconciler) wholeFrom(ctx context.Context) (from int64, err error) {
-	for _, region := range r.Regions {
-		a, err := r.since(ctx, region, sinceQuestion{})
-		if err != nil {
-			return 0, fmt.Errorf("what is kept in %s: %w", region, err)
-		}
-		if a.Whole > 0 {
-			from = max(from, a.Whole+wholeMargin.Milliseconds())
-		}
-	}
-	return from, nil
-}
-
 // outlive has one finding stand for all of f's kin that nobody can list any more, until a person accepts it.
 func (f *Finding) outlive(ctx context.Context, a *arbiter.Arbiter, of Span, at time.Time) error {
 	all, err := List(ctx, a)
@@ -39,7 +25,7 @@ func (f *Finding) outlive(ctx context.Context, a *arbiter.Arbiter, of Span, at t
 	o := Finding{Class: f.Class, Region: f.Region, Participant: f.Participant, Rest: f.Rest, Facts: outlivedFacts, Status: Quarantined, FoundMillis: at.UnixMilli()}
 	for i := range all {
 		switch was := &all[i]; {
-		case !was.outlived() || was.kin() != f.kin():
+		case !was.outlived() || was.KinOf() != f.KinOf():
 		case was.Stands():
 			o = *was
 		case was.Of.From <= of.From: // accepted
@@ -49,7 +35,7 @@ func (f *Finding) outlive(ctx context.Context, a *arbiter.Arbiter, of Span, at t
 	if of.From >= of.To {
 		return nil
 	}
-	o.Of.join(of)
+	o.Of.Join(of)
 	o.identify()
 	o.Text = fmt.Sprintf("more of class %s of what finished from %s to %s were found and not listed in time: the regions have only its outcomes by now (--keep-finished), and nothing of it is repaired",
 		o.Class, time.UnixMilli(o.Of.From).UTC().Format(time.RFC3339), time.UnixMilli(o.Of.To).UTC().Format(time.RFC3339))

@@ -7,6 +7,10 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/lockstep-tx/lockstep/region/protocol"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/messages"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/remote"
 )
 
 // This file looks at the facts of one finding again. It says that they are gone only where all that the finding was judged by was
@@ -18,30 +22,27 @@ const (
 	overOutcome   = "a later scan found no difference"
 )
 
-// place is a participant of a region.
-type place struct{ region, participant string }
-
 // looked is what the last Detect has seen whole, whatever its window: books that were checked, and open holds.
 type looked struct {
-	faulty  map[place]map[string]bool // accounts with any fault, also one that other findings explain
-	unknown map[place]map[string]bool // ids of open holds of transactions that nobody knows
-	before  int64                     // holds that were made later were not asked for
-	begun   int64                     // unix ms: a check of a large book says nothing of what was found since
+	faulty  map[messages.Place]map[string]bool // accounts with any fault, also one that other findings explain
+	unknown map[messages.Place]map[string]bool // ids of open holds of transactions that nobody knows
+	before  int64                              // holds that were made later were not asked for
+	begun   int64                              // unix ms: a check of a large book says nothing of what was found since
 
-	sources map[place]*accountSource
+	sources map[messages.Place]*accountSource
 	scopes  map[string]*scope // by participant
 	// found has the ids of the findings of a full scan on demand. It is nil after other scans.
 	found map[string]bool
 }
 
 func newLooked(before int64) looked {
-	return looked{faulty: map[place]map[string]bool{}, unknown: map[place]map[string]bool{}, before: before, begun: time.Now().UnixMilli(),
-		sources: map[place]*accountSource{}, scopes: map[string]*scope{}}
+	return looked{faulty: map[messages.Place]map[string]bool{}, unknown: map[messages.Place]map[string]bool{}, before: before, begun: time.Now().UnixMilli(),
+		sources: map[messages.Place]*accountSource{}, scopes: map[string]*scope{}}
 }
 
 // overNow says whether a finding's facts are gone. Classes that are not here, and all that does not answer, stay as they are.
-func (r *Reconciler) overNow(ctx context.Context, f *Finding) bool {
-	at := place{f.Region, f.Participant}
+func (r *Scanner) overNow(ctx context.Context, f *Finding) bool {
+	at := messages.Place{Region: f.Region, Participant: f.Participant}
 	if f.Class == TxMissing && f.wasPosted() {
 		return r.postingHasItsRecord(ctx, f)
 	}
@@ -54,9 +55,9 @@ func (r *Reconciler) overNow(ctx context.Context, f *Finding) bool {
 	switch f.Class {
 	case AmountAltered, Compensating, PhantomEntry, CancelTwice:
 		faulty, checked := r.looked.faulty[at]
-		return checked && f.FoundMillis < r.looked.begun && !faulty[f.subject()] && r.looked.scopes[f.Participant].covers(f) && r.sourceAgrees(f) && r.barrierRowsAreRight(ctx, f)
+		return checked && f.FoundMillis < r.looked.begun && !faulty[f.subjectOf()] && r.looked.scopes[f.Participant].covers(f) && r.sourceAgrees(f) && r.barrierRowsAreRight(ctx, f)
 	case SettlementMissing:
-		return r.hasSettlement(ctx, f)
+		return r.HasSettlement(ctx, f.Region, f.Gid)
 	case Unreplicated:
 		if f.Gid == "" {
 			return r.hasSamePostings(ctx, f)
@@ -80,7 +81,7 @@ func (r *Reconciler) overNow(ctx context.Context, f *Finding) bool {
 }
 
 // holdIsOver says whether the hold that a finding is of was looked for and is not open any more, or has a transaction that ends it.
-func (r *Reconciler) holdIsOver(f *Finding, at place) bool {
+func (r *Scanner) holdIsOver(f *Finding, at messages.Place) bool {
 	var h openHold
 	unknown, asked := r.looked.unknown[at]
 	err := json.Unmarshal(f.Evidence, &h)
@@ -88,7 +89,7 @@ func (r *Reconciler) holdIsOver(f *Finding, at place) bool {
 }
 
 // recordsAgree says whether all regions have the same record of a transaction, each in its chain.
-func (r *Reconciler) recordsAgree(ctx context.Context, f *Finding) bool {
+func (r *Scanner) recordsAgree(ctx context.Context, f *Finding) bool {
 	for _, region := range strings.Split(f.Region, " or ") {
 		if !slices.Contains(r.Regions, region) {
 			return false
@@ -96,8 +97,8 @@ func (r *Reconciler) recordsAgree(ctx context.Context, f *Finding) bool {
 	}
 	var first RowAnswer
 	for i, region := range r.Regions {
-		var row RowAnswer
-		if err := r.get(ctx, &Report{}, region, "/v1/drift/row?gid="+escape(f.Gid), &row); err != nil || row.Row == nil || row.Row.Finish.Seq == 0 || !row.Sound {
+		row, err := r.Row(ctx, nil, region, f.Gid)
+		if err != nil || row.Row == nil || row.Row.Finish.Seq == 0 || !row.Sound {
 			return false
 		}
 		if i == 0 {
@@ -110,13 +111,13 @@ func (r *Reconciler) recordsAgree(ctx context.Context, f *Finding) bool {
 }
 
 // branchIsRight judges a branch anew, as a look at its time would.
-func (r *Reconciler) branchIsRight(ctx context.Context, f *Finding) bool {
-	endpoint := r.inspectable(f.Region)[f.Participant]
-	var row RowAnswer
-	if err := r.get(ctx, &Report{}, f.Region, "/v1/drift/row?gid="+escape(f.Gid), &row); endpoint == "" || err != nil || row.Row == nil || row.Row.Finish.Seq == 0 {
+func (r *Scanner) branchIsRight(ctx context.Context, f *Finding) bool {
+	endpoint := r.Inspectable(f.Region)[f.Participant]
+	row, err := r.Row(ctx, nil, f.Region, f.Gid)
+	if endpoint == "" || err != nil || row.Row == nil || row.Row.Finish.Seq == 0 {
 		return false
 	}
-	tx, err := r.finishedAt(ctx, f.Region, f.Gid, row.Row.FinishedAt)
+	tx, err := r.FinishedAt(ctx, f.Region, f.Gid, row.Row.FinishedAt)
 	if err != nil || tx == nil || !tx.Applied {
 		return false
 	}
@@ -130,20 +131,20 @@ func (r *Reconciler) branchIsRight(ctx context.Context, f *Finding) bool {
 			return false
 		}
 		part := []asked{{tx, b, rest}}
-		in, want, err := r.facts(ctx, &Report{}, endpoint, part)
-		if err == nil && barrierOnly(p, f.Region) {
+		in, want, err := r.facts(ctx, &ScanReport{}, endpoint, part)
+		if err == nil && remote.BarrierOnly(p, f.Region) {
 			n := r.Table.AccountSlot(b.URL, b.Account, b.Payload, tx.Slot)
-			return len(in[0].Ops) > 0 && r.judgeBarrier(p.DataRegion(n, r.Owners[n], r.name), p, n, &part[0], &in[0]) == nil
+			return len(in[0].Ops) > 0 && r.judgeBarrier(p.DataRegion(n, r.Owners[n], r.RegionName), p, n, &part[0], &in[0]) == nil
 		}
 		if err != nil || !proves(f, tx, &in[0], &want[0]) || r.judge(f.Region, f.Participant, &part[0], &in[0], &want[0]) != nil {
 			return false
 		}
 		if f.Class == RowMissing {
-			if lost, err := r.lostSlot(ctx, &Report{}, f.Region, f.Participant, &part[0], &in[0]); err != nil || lost != nil {
+			if lost, err := r.lostSlot(ctx, &ScanReport{}, f.Region, f.Participant, &part[0], &in[0]); err != nil || lost != nil {
 				return false
 			}
 		}
-		altered, _, err := r.altered(ctx, &Report{}, f.Region, f.Gid)
+		altered, _, err := r.altered(ctx, &ScanReport{}, f.Region, f.Gid)
 		return err == nil && !altered
 	}
 	return false
@@ -151,7 +152,7 @@ func (r *Reconciler) branchIsRight(ctx context.Context, f *Finding) bool {
 
 // proves says whether a participant has said enough for its silence to be an answer: that the branch has ended, what its books have
 // where the finding was of them, and what the payload does where it was of rows.
-func proves(f *Finding, tx *Finished, in *inspected, want *effects) bool {
+func proves(f *Finding, tx *Finished, in *protocol.Inspected, want *messages.Effects) bool {
 	switch {
 	case len(in.Ops) == 0: // a barrier that has forgotten the branch, or was set back
 		return false

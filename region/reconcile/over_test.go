@@ -13,11 +13,13 @@ import (
 
 	"github.com/lockstep-tx/lockstep/region/arbiter"
 	"github.com/lockstep-tx/lockstep/region/arbiter/arbitertest"
+	"github.com/lockstep-tx/lockstep/region/protocol"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/drifttest"
 	"github.com/lockstep-tx/lockstep/region/registry"
 )
 
 // laterLook looks at a window that has nothing of what was found, and says how many findings ended by themselves and were audited.
-func laterLook(t *testing.T, r *Reconciler, a *arbiter.Arbiter) int {
+func laterLook(t *testing.T, r *Scanner, a *arbiter.Arbiter) int {
 	t.Helper()
 	audited := 0
 	r.Audit = func(_ context.Context, text, id string) error {
@@ -27,7 +29,7 @@ func laterLook(t *testing.T, r *Reconciler, a *arbiter.Arbiter) int {
 		audited++
 		return nil
 	}
-	if _, err := r.Detect(t.Context(), base+2_000_000, base+3_000_000); err != nil {
+	if _, err := r.Detect(t.Context(), drifttest.Base+2_000_000, drifttest.Base+3_000_000); err != nil {
 		t.Fatal(err)
 	}
 	ended, err := r.Ended(t.Context(), a, time.Now())
@@ -48,33 +50,33 @@ func save(t *testing.T, a *arbiter.Arbiter, found []Finding, want int) {
 // answer, has forgotten it, or does not say what its payload does.
 func TestABranchThatIsRightByNowIsOver(t *testing.T) {
 	a, _ := arbitertest.Start(t)
-	p := newPair(t, 40, 0)
-	p.copied()
-	b := newBooks(p)
-	key := string(p.rows[12].Gid) + " 01"
-	right := b.has[key]
+	p := drifttest.NewPair(t, 40, 0)
+	p.Copied()
+	b := drifttest.NewBooks(p)
+	key := string(p.Rows[12].Gid) + " 01"
+	right := b.Has[key]
 	wrong := right
-	wrong.Books = &booked{State: "posted", Legs: []leg{right.Books.Legs[0]}, Entries: []posting{right.Books.Entries[0], right.Books.Entries[1]}}
+	wrong.Books = &protocol.Books{State: "posted", Legs: []protocol.Leg{right.Books.Legs[0]}, Entries: []protocol.Effect{right.Books.Entries[0], right.Books.Entries[1]}}
 	wrong.Books.Legs[0].Debit, wrong.Books.Entries[0].Account = "somebody", "somebody"
-	b.has[key] = wrong
-	save(t, a, b.find(p), 2) // the same books answer for both regions
-	r := p.reconciler()
+	b.Has[key] = wrong
+	save(t, a, find(b, p), 2) // the same books answer for both regions
+	r := newScanner(p)
 	r.Table = registry.NewTable([]registry.Participant{{Name: "ledger", Can: &registry.Capabilities{Apply: true}, AccountField: "account",
 		Endpoints: map[string]string{"east": "http://ledger.pay.example:8080/api/v1/ledger", "west": "http://ledger.west.example/ledger"}}})
 	for _, x := range []struct {
 		name string
-		has  inspected
+		has  protocol.Inspected
 		via  http.RoundTripper
 		want int
 	}{
 		{"still wrong", wrong, b, 0},
 		{"no answer", right, silent{}, 0},
-		{"forgotten", inspected{Gid: right.Gid, Branch: right.Branch}, b, 0},
+		{"forgotten", protocol.Inspected{Gid: right.Gid, Branch: right.Branch}, b, 0},
 		{"effects not said", right, mute{b}, 0},
 		{"right", right, b, 2},
 		{"closed before", right, b, 0},
 	} {
-		b.has[key], r.HTTP = x.has, &http.Client{Transport: x.via}
+		b.Has[key], r.HTTP = x.has, &http.Client{Transport: x.via}
 		if n := laterLook(t, r, a); n != x.want {
 			t.Errorf("%s: %d ended, want %d", x.name, n, x.want)
 		}
@@ -87,30 +89,30 @@ type silent struct{}
 func (silent) RoundTrip(*http.Request) (*http.Response, error) { return nil, errors.New("no route") }
 
 // mute are books that cannot be asked what a payload does.
-type mute struct{ *books }
+type mute struct{ *drifttest.Books }
 
 func (m mute) RoundTrip(r *http.Request) (*http.Response, error) {
 	if strings.HasSuffix(r.URL.Path, "/lockstep/effects") {
 		return &http.Response{StatusCode: http.StatusNotFound, Header: http.Header{}, Body: http.NoBody, Request: r}, nil
 	}
-	return m.books.RoundTrip(r)
+	return m.Books.RoundTrip(r)
 }
 
 // A record that is there again is no finding any more; where a region does not answer, nobody knows.
 func TestARecordThatIsThereAgainIsOver(t *testing.T) {
 	a, _ := arbitertest.Start(t)
-	p := newPair(t, 40, 0)
-	row := p.rows[31]
-	p.west.behind("DELETE FROM lockstep_journal WHERE gid = ?", []byte(row.Gid))
-	save(t, a, p.detect().Findings, 1)
-	r := p.reconciler()
+	p := drifttest.NewPair(t, 40, 0)
+	row := p.Rows[31]
+	p.West.Behind("DELETE FROM lockstep_journal WHERE gid = ?", []byte(row.Gid))
+	save(t, a, scanAll(p).Findings, 1)
+	r := newScanner(p)
 	if n := laterLook(t, r, a); n != 0 {
 		t.Fatal("it was closed while the record is missing")
 	}
-	if refused, err := p.west.j.Restore(t.Context(), &row); err != nil || len(refused) > 0 {
+	if refused, err := p.West.Journal.Restore(t.Context(), &row); err != nil || len(refused) > 0 {
 		t.Fatal(err)
 	}
-	if r.Ask = (deaf{p}); laterLook(t, r, a) != 0 {
+	if r.Ask = (drifttest.Deaf{Pair: p}); laterLook(t, r, a) != 0 {
 		t.Fatal("it was closed though a region did not answer")
 	}
 	if r.Ask = p; laterLook(t, r, a) != 1 {
@@ -122,7 +124,7 @@ func TestARecordThatIsThereAgainIsOver(t *testing.T) {
 func TestAnAccountAndAHoldThatAreRightByNowAreOver(t *testing.T) {
 	a, _ := arbitertest.Start(t)
 	check, holds, status := `[{"account":"ann","currency":"CNY","have":[0,5,0,9],"fold":[0,5,0,8],"transfers":[0,5,0,8]}]`,
-		fmt.Sprintf(`[{"id":"h1","gid":"nobody's","branch":"01","account":"ann","amount":5,"currency":"CNY","since":%d}]`, base), http.StatusOK
+		fmt.Sprintf(`[{"id":"h1","gid":"nobody's","branch":"01","account":"ann","amount":5,"currency":"CNY","since":%d}]`, drifttest.Base), http.StatusOK
 	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body := "[]"
 		switch {
@@ -137,10 +139,10 @@ func TestAnAccountAndAHoldThatAreRightByNowAreOver(t *testing.T) {
 		_, _ = io.WriteString(w, body)
 	}))
 	t.Cleanup(srv.Close)
-	p := newPair(t, 1, 0)
-	r := p.reconciler()
-	r.Ask, r.Table = strangers{p}, ledgerAt(srv.URL)
-	rep, err := r.Detect(t.Context(), base, base+1_000_000)
+	p := drifttest.NewPair(t, 1, 0)
+	r := newScanner(p)
+	r.Ask, r.Table = strangers{p}, drifttest.LedgerAt(srv.URL)
+	rep, err := r.Detect(t.Context(), drifttest.Base, drifttest.Base+1_000_000)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -158,11 +160,11 @@ func TestAnAccountAndAHoldThatAreRightByNowAreOver(t *testing.T) {
 }
 
 // strangers are regions that know no transaction that they are asked for by a participant's holds.
-type strangers struct{ *pair }
+type strangers struct{ *drifttest.Pair }
 
 func (s strangers) Post(ctx context.Context, region, path string, body []byte) ([]byte, error) {
 	if strings.HasPrefix(path, "/v1/drift/known") {
 		return []byte("{}"), nil
 	}
-	return s.pair.Post(ctx, region, path, body)
+	return s.Pair.Post(ctx, region, path, body)
 }

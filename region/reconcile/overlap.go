@@ -7,7 +7,7 @@ const requestsAtOnce = 4
 
 // overlap runs steps that only read, and returns the first error. Each may wait for a distant region, and a rejoin waits for all of them.
 // A step's report starts without findings. The merged report is the same with and without Concurrent.
-func (r *Reconciler) overlap(rep *Report, count int, step func(rep *Report, i int) error) error {
+func (r *Scanner) overlap(rep *ScanReport, count int, step func(rep *ScanReport, i int) error) error {
 	if !r.Concurrent || count == 1 {
 		for i := range count {
 			if err := step(rep, i); err != nil {
@@ -17,10 +17,10 @@ func (r *Reconciler) overlap(rep *Report, count int, step func(rep *Report, i in
 		return nil
 	}
 	for first := 0; first < count; first += requestsAtOnce {
-		parts := make([]Report, min(requestsAtOnce, count-first))
+		parts := make([]ScanReport, min(requestsAtOnce, count-first))
 		var steps errgroup.Group
 		for i := range parts {
-			parts[i] = Report{horizon: rep.horizon, now: rep.now, waited: rep.waited}
+			parts[i] = ScanReport{horizon: rep.horizon, now: rep.now, waited: rep.waited}
 			steps.Go(func() error { return step(&parts[i], first+i) })
 		}
 		err := steps.Wait()

@@ -13,8 +13,8 @@ func TestOverlappingStepsGiveTheSameReportSooner(t *testing.T) {
 		const failing = 2 * requestsAtOnce
 		took := map[bool]time.Duration{}
 		for _, isConcurrent := range []bool{false, true} {
-			r, rep, began := &Reconciler{Concurrent: isConcurrent}, &Report{}, time.Now()
-			err := r.overlap(rep, 100, func(rep *Report, i int) error {
+			r, rep, began := &Scanner{Concurrent: isConcurrent}, &ScanReport{}, time.Now()
+			err := r.overlap(rep, 100, func(rep *ScanReport, i int) error {
 				if i >= failing {
 					return io.EOF
 				}

@@ -3,6 +3,8 @@ package reconcile
 import (
 	"context"
 	"time"
+
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/remote"
 )
 
 // burst is how long a paced scan works before it rests.
@@ -18,7 +20,7 @@ type pacer struct {
 }
 
 // pacer paces only a watch with an Interval, whose caller cancels it when slots move. Others would go on with old owners.
-func (w *Watch) pacer() pacer {
+func (w *Scheduler) pacer() pacer {
 	if w.Interval == 0 {
 		return pacer{}
 	}
@@ -26,7 +28,7 @@ func (w *Watch) pacer() pacer {
 }
 
 // windowPacer is the pacer of work that the next window waits for.
-func (w *Watch) windowPacer() pacer {
+func (w *Scheduler) windowPacer() pacer {
 	if w.KeepUp {
 		return pacer{}
 	}
@@ -35,7 +37,7 @@ func (w *Watch) windowPacer() pacer {
 
 // pace rests until the scan is within its share. Call it only between pages that are judged independently.
 // If ctx ends, the next request reports that.
-func (rep *Report) pace(ctx context.Context) {
+func (rep *ScanReport) pace(ctx context.Context) {
 	p := &rep.pacer
 	if p.share == 0 {
 		return
@@ -43,19 +45,19 @@ func (rep *Report) pace(ctx context.Context) {
 	ratio := (1 - p.share) / p.share
 	busy := time.Since(p.began) - rep.waited
 	owed := time.Duration(float64(busy)*ratio) - p.slept
-	if owed > time.Duration(float64(burst)*ratio) && sleep(ctx, owed) == nil {
+	if owed > time.Duration(float64(burst)*ratio) && remote.Sleep(ctx, owed) == nil {
 		p.slept += owed
 		rep.waited += owed
 	}
 }
 
 // owed returns the rest that a scan has not taken between its pages.
-func (w *Watch) owed(rep *Report, begun time.Time) time.Duration {
-	return max(0, w.rest(begun.Add(rep.waited))-rep.pacer.slept)
+func (w *Scheduler) owed(rep *ScanReport, begun time.Time) time.Duration {
+	return max(0, w.rest(begun.Add(rep.Waited()))-rep.Slept())
 }
 
 // restAfter returns the rest after a scan of recent data.
-func (w *Watch) restAfter(rep *Report, begun time.Time) time.Duration {
+func (w *Scheduler) restAfter(rep *ScanReport, begun time.Time) time.Duration {
 	if w.KeepUp {
 		return 0
 	}
@@ -63,7 +65,7 @@ func (w *Watch) restAfter(rep *Report, begun time.Time) time.Duration {
 }
 
 // idle returns the rest while no window is due. There is none while an earlier time is due.
-func (w *Watch) idle() time.Duration {
+func (w *Scheduler) idle() time.Duration {
 	if w.KeepUp && w.nextDue() >= 0 {
 		return 0
 	}
@@ -71,7 +73,7 @@ func (w *Watch) idle() time.Duration {
 }
 
 // retryAfter is the pause before a time is compared again in which something did not answer.
-func (w *Watch) retryAfter() time.Duration {
+func (w *Scheduler) retryAfter() time.Duration {
 	if w.Interval == 0 {
 		return patience
 	}
@@ -79,7 +81,7 @@ func (w *Watch) retryAfter() time.Duration {
 }
 
 // booksInterval is the least time between two steps over a participant's whole books.
-func (w *Watch) booksInterval() time.Duration {
+func (w *Scheduler) booksInterval() time.Duration {
 	const windowsPerStep = 6
 	return max(wholeRest, w.Interval, min(windowsPerStep*w.Interval, time.Minute))
 }

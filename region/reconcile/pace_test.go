@@ -10,8 +10,8 @@ import (
 func TestALongScanRestsBetweenItsPages(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const page = 150 * time.Millisecond
-		w := &Watch{Share: 0.25, Interval: time.Minute}
-		rep, begun := &Report{pacer: w.pacer()}, time.Now()
+		w := &Scheduler{Share: 0.25, Interval: time.Minute}
+		rep, begun := newReport(0, w.pacer()), time.Now()
 		var rests []time.Duration
 		for range 5 {
 			time.Sleep(page)

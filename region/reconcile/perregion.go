@@ -4,26 +4,28 @@ import (
 	"maps"
 	"slices"
 	"sync"
+
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/messages"
 )
 
 // This file runs one step of a scan for every region, and merges the results.
 
 // perRegion runs a step for each region. A step may add findings, and may depend only on those of earlier steps and of its own region.
 // The report is the same with and without Concurrent.
-func (r *Reconciler) perRegion(rep *Report, step func(r *Reconciler, rep *Report, region string)) {
+func (r *Scanner) perRegion(rep *ScanReport, step func(r *Scanner, rep *ScanReport, region string)) {
 	if !r.Concurrent {
 		for _, region := range r.Regions {
 			step(r, rep, region)
 		}
 		return
 	}
-	workers, parts := make([]Reconciler, len(r.Regions)), make([]Report, len(r.Regions))
+	workers, parts := make([]Scanner, len(r.Regions)), make([]ScanReport, len(r.Regions))
 	var wg sync.WaitGroup
 	for i, region := range r.Regions {
 		workers[i] = *r
-		workers[i].looked.faulty, workers[i].looked.unknown = map[place]map[string]bool{}, map[place]map[string]bool{}
-		workers[i].looked.sources = map[place]*accountSource{}
-		parts[i] = Report{Findings: slices.Clone(rep.Findings), LeftOut: rep.LeftOut, Behind: rep.Behind, Whole: rep.Whole, horizon: rep.horizon, now: rep.now}
+		workers[i].looked.faulty, workers[i].looked.unknown = map[messages.Place]map[string]bool{}, map[messages.Place]map[string]bool{}
+		workers[i].looked.sources = map[messages.Place]*accountSource{}
+		parts[i] = ScanReport{Findings: slices.Clone(rep.Findings), LeftOut: rep.LeftOut, Behind: rep.Behind, Whole: rep.Whole, horizon: rep.horizon, now: rep.now}
 		wg.Go(func() { step(&workers[i], &parts[i], region) })
 	}
 	wg.Wait()
@@ -38,20 +40,20 @@ func (r *Reconciler) perRegion(rep *Report, step func(r *Reconciler, rep *Report
 }
 
 // merge adds a region's findings, counts and notes.
-func (rep *Report) merge(part *Report) {
+func (rep *ScanReport) merge(part *ScanReport) {
 	rep.Findings = append(rep.Findings, part.Findings...)
 	rep.Skipped = append(rep.Skipped, part.Skipped...)
 	for _, text := range part.Unread {
 		rep.notRead("%s", text)
 	}
 	for _, text := range part.Partial {
-		rep.partial("%s", text)
+		rep.NotePartial("%s", text)
 	}
 	rep.Branches += part.Branches
 	rep.Books += part.Books
 	rep.Open += part.Open
 	rep.Bytes += part.Bytes
 	rep.waited = max(rep.waited, part.waited)
-	rep.unjudged.join(part.unjudged)
-	rep.slow.join(part.slow)
+	rep.unjudged.Join(part.unjudged)
+	rep.slow.Join(part.slow)
 }

@@ -8,15 +8,16 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
 
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/drifttest"
 	"github.com/lockstep-tx/lockstep/region/registry"
 )
 
 func TestAConcurrentScanReportsWhatASequentialOneDoes(t *testing.T) {
-	p := newPair(t, 40, 5)
-	p.west.behind("DELETE FROM lockstep_journal WHERE gid = ?", []byte(p.rows[3].Gid))
+	p := drifttest.NewPair(t, 40, 5)
+	p.West.Behind("DELETE FROM lockstep_journal WHERE gid = ?", []byte(p.Rows[3].Gid))
 	answers := map[string]string{"holds": unknownHold, "check": `[{"account":"bob","currency":"CNY","have":[0,5,0,9],"fold":[0,5,0,8],"transfers":[0,5,0,8]}]`}
 	answers["audit"] = `{"fences":[],"malformed":[{"gid":"other","branch":"01"}]}`
-	scan := func(concurrent bool) (*Report, looked) {
+	scan := func(concurrent bool) (*ScanReport, looked) {
 		var checks sync.WaitGroup
 		checks.Add(2)
 		endpoint := mockParticipant(t, func(route string) string {
@@ -26,11 +27,11 @@ func TestAConcurrentScanReportsWhatASequentialOneDoes(t *testing.T) {
 			}
 			return answers[route]
 		})
-		r := p.reconciler()
+		r := newScanner(p)
 		r.Ask, r.Moving, r.Concurrent = strangers{p}, time.Millisecond, concurrent
 		endpoints := map[string]string{"east": endpoint, "west": endpoint}
 		r.Table = registry.NewTable([]registry.Participant{{Name: "ledger", Endpoints: endpoints, Can: &registry.Capabilities{Apply: true}}, {Name: "unprobed", Endpoints: endpoints}})
-		rep, err := r.Detect(t.Context(), base, base+1_000_000)
+		rep, err := r.Detect(t.Context(), drifttest.Base, drifttest.Base+1_000_000)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -41,8 +42,8 @@ func TestAConcurrentScanReportsWhatASequentialOneDoes(t *testing.T) {
 		t.Fatalf("the sequential scan reports too little for a comparison: %+v", want)
 	}
 	got, gotLooked := scan(true)
-	exported := cmp.AllowUnexported(Report{}, Finding{}, looked{}, together{}, pacer{})
-	if diff := cmp.Diff(want, got, exported, cmpopts.IgnoreFields(Report{}, "waited", "now")) + cmp.Diff(wantLooked, gotLooked, exported, cmpopts.IgnoreFields(looked{}, "begun")); diff != "" {
+	exported := cmp.AllowUnexported(ScanReport{}, Finding{}, looked{}, together{}, pacer{})
+	if diff := cmp.Diff(want, got, exported, cmpopts.IgnoreFields(ScanReport{}, "waited", "now")) + cmp.Diff(wantLooked, gotLooked, exported, cmpopts.IgnoreFields(looked{}, "begun")); diff != "" {
 		t.Error(diff)
 	}
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/region/journal"
 	"github.com/lockstep-tx/lockstep/region/protocol"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/messages"
 )
 
 // This file has the windows of a watch with an Interval. Each compares the transactions that finished in it, and the replicated
@@ -17,7 +18,7 @@ const slowEvery = time.Minute
 
 // Memory is what a watch passes on to the next one in its process. The zero value is ready. One watch at a time may use it.
 type Memory struct {
-	places    map[place]*postingSums
+	places    map[messages.Place]*postingSums
 	checkedAt time.Time
 	// slow is Baseline.Slow.
 	slow []Span
@@ -32,7 +33,7 @@ type recentState struct {
 	// topicsTo is the Unix time in milliseconds up to which the topics were compared.
 	topicsTo int64
 	// sweeps has the progress that the next checkpoint will have.
-	sweeps map[place]*sweepState
+	sweeps map[messages.Place]*sweepState
 	// sweepFailed means that the last report of the sweeps had a failure.
 	sweepFailed bool
 	// againStride is the span of transactions that can be compared again in againLook, at the last speed.
@@ -43,7 +44,7 @@ type recentState struct {
 const againLook = 3 * time.Second
 
 // againWindow returns the span of transactions that one repeated comparison covers.
-func (w *Watch) againWindow() time.Duration {
+func (w *Scheduler) againWindow() time.Duration {
 	if !w.KeepUp {
 		return w.Window
 	}
@@ -51,37 +52,37 @@ func (w *Watch) againWindow() time.Duration {
 }
 
 // detectWindow is the first comparison of a window.
-func (w *Watch) detectWindow(ctx context.Context, from, to int64) *Report {
+func (w *Scheduler) detectWindow(ctx context.Context, from, to int64) *ScanReport {
 	if w.Interval == 0 {
-		return w.detect(ctx, from, to, firstPass, func(rep *Report) { w.followUp(ctx, rep) })
+		return w.detect(ctx, from, to, firstPass, func(rep *ScanReport) { w.followUp(ctx, rep) })
 	}
 	if w.recent.compared == nil {
 		w.recent.compared = map[string]*recentGids{}
 		w.recent.topicsTo = max(from-slowEvery.Milliseconds(), w.first()) // An earlier watch may have left that much.
 	}
-	for _, region := range w.Rec.Regions {
+	for _, region := range w.Scanner.Regions {
 		if w.recent.compared[region] == nil {
 			w.recent.compared[region] = &recentGids{}
 		}
 	}
 	w.sumNewPostings(ctx)
-	return w.detect(ctx, from, to, quickPass, func(rep *Report) {
-		for _, p := range w.Rec.Table.Databases() {
-			w.follow(rep, p.Name, w.Rec.compareChanged(ctx, rep, p.Name, Span{from, to}))
+	return w.detect(ctx, from, to, quickPass, func(rep *ScanReport) {
+		for _, p := range w.Scanner.Table.Databases() {
+			w.follow(rep, p.Name, w.Scanner.compareChanged(ctx, rep, p.Name, Span{From: from, To: to}))
 		}
 		w.followUp(ctx, rep)
 		if w.Survivors || to-w.recent.topicsTo < min(slowEvery, w.booksInterval()).Milliseconds() {
 			return
 		}
-		w.Rec.outboxes(ctx, rep, w.recent.topicsTo, to)
-		w.Rec.forgotten(ctx, rep)
+		w.Scanner.CompareOutboxes(ctx, rep, w.recent.topicsTo, to)
+		w.Scanner.FindUndriven(ctx, rep)
 		w.recent.topicsTo = to // If something was skipped, this window is compared again with its topics.
 	})
 }
 
 // compareChanged compares the accounts whose entries changed in a span with their homes. It closes no finding.
 // It returns the replicas that have other postings.
-func (r *Reconciler) compareChanged(ctx context.Context, rep *Report, name string, changed Span) map[replicaOf]*difference {
+func (r *Scanner) compareChanged(ctx context.Context, rep *ScanReport, name string, changed Span) map[replicaOf]*difference {
 	s := r.pagedScan(ctx, rep, name)
 	s.changedBefore = changed.To
 	for at := s.start(); len(at.Cursors) > 0; {
@@ -91,15 +92,15 @@ func (r *Reconciler) compareChanged(ctx context.Context, rep *Report, name strin
 }
 
 // pagedScan returns a scan of the regions in which a participant serves its accounts in pages.
-func (r *Reconciler) pagedScan(ctx context.Context, rep *Report, name string) *accountScan {
+func (r *Scanner) pagedScan(ctx context.Context, rep *ScanReport, name string) *accountScan {
 	for _, region := range r.Regions {
-		endpoint := r.participants(region)[name]
+		endpoint := r.Participants(region)[name]
 		if endpoint == "" {
 			continue
 		}
-		_, status, err := r.call(ctx, rep, http.MethodPost, endpoint+protocol.Check, []byte(`{"accounts":[]}`), nil)
+		_, status, err := r.Call(ctx, rep, http.MethodPost, endpoint+protocol.Check, []byte(`{"accounts":[]}`), nil)
 		if err == nil {
-			err = r.addSource(rep, place{region, name}, endpoint, []byte(`{"paged":true}`))
+			err = r.addSource(rep, messages.Place{Region: region, Participant: name}, endpoint, []byte(`{"paged":true}`))
 		}
 		if err != nil && !hasNoPages(status) {
 			rep.skip("accounts of %s in %s: %v", name, region, err)

@@ -6,23 +6,24 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/drifttest"
 	"github.com/lockstep-tx/lockstep/region/registry"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
 func TestAPostingIsExplainedOnlyByAMatchingRecordInEveryRegion(t *testing.T) {
-	p := newPair(t, 40, 1)
-	p.copied()
-	b := newBooks(p)
-	r := p.reconciler()
+	p := drifttest.NewPair(t, 40, 1)
+	p.Copied()
+	b := drifttest.NewBooks(p)
+	r := newScanner(p)
 	r.HTTP = &http.Client{Transport: b}
 	r.Table = registry.NewTable([]registry.Participant{{Name: "ledger", Can: &registry.Capabilities{Apply: true}, AccountField: "account",
 		Endpoints: map[string]string{"east": "http://ledger.pay.example:8080/api/v1/ledger"}}})
-	gid := func(i int) string { return string(p.rows[i].Gid) }
-	b.has[gid(13)+" 01"].Books.Legs[0].Amount++
-	aborted := b.has[gid(12)+" 01"]
+	gid := func(i int) string { return string(p.Rows[i].Gid) }
+	b.Has[gid(13)+" 01"].Books.Legs[0].Amount++
+	aborted := b.Has[gid(12)+" 01"]
 	aborted.Gid = gid(3)
-	b.has[gid(3)+" 01"] = aborted
+	b.Has[gid(3)+" 01"] = aborted
 	for _, c := range []struct {
 		name, gid, branch string
 		closed            bool
@@ -34,7 +35,7 @@ func TestAPostingIsExplainedOnlyByAMatchingRecordInEveryRegion(t *testing.T) {
 		{"aborted", gid(3), "01", false},
 		{"not replicated", gid(39), "01", false},
 	} {
-		posted := openHold{ID: "h", Gid: c.gid, Branch: c.branch, Since: base, Posted: true}
+		posted := openHold{ID: "h", Gid: c.gid, Branch: c.branch, Since: drifttest.Base, Posted: true}
 		if got := r.overNow(t.Context(), posted.finding(TxMissing, "east", "ledger")); got != c.closed {
 			t.Errorf("%s: closed is %t", c.name, got)
 		}
@@ -42,8 +43,8 @@ func TestAPostingIsExplainedOnlyByAMatchingRecordInEveryRegion(t *testing.T) {
 }
 
 func TestAJournalCountsAsRefilledOnlyAtItsForcedSeal(t *testing.T) {
-	p := newPair(t, 40, 0)
-	last := p.rows[39]
+	p := drifttest.NewPair(t, 40, 0)
+	last := p.Rows[39]
 	f := &Finding{Class: SetBack, Region: "east", Slot: last.Slot, Evidence: fmt.Appendf(nil, `{"seq":%d}`, last.Finish.Seq)}
 	for _, c := range []struct {
 		name   string
@@ -55,9 +56,9 @@ func TestAJournalCountsAsRefilledOnlyAtItsForcedSeal(t *testing.T) {
 		{"not recovered", func(o *slot.Owner) { o.Lost = 101 }, false},
 		{"short of the seal", func(o *slot.Owner) { o.Seal.Seq++ }, false},
 		{"another chain", func(o *slot.Owner) { o.Seal.Chain = strings.Repeat("0", 64) }, false},
-		{"still missing", func(*slot.Owner) { p.east.behind("DELETE FROM lockstep_journal WHERE gid = ?", []byte(last.Gid)) }, false},
+		{"still missing", func(*slot.Owner) { p.East.Behind("DELETE FROM lockstep_journal WHERE gid = ?", []byte(last.Gid)) }, false},
 	} {
-		r := p.reconciler()
+		r := newScanner(p)
 		seal := slot.SealOf(101, last.Finish.Seq, last.Finish.Chain[:])
 		seal.Forced = true
 		r.Owners[last.Slot] = slot.Owner{Region: "west", Epoch: 202, Status: slot.Active, Seal: seal}

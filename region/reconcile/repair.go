@@ -6,7 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"strconv"
+	"net/url"
 	"strings"
 	"time"
 
@@ -15,8 +15,17 @@ import (
 	"github.com/lockstep-tx/lockstep/region/arbiter"
 	sender "github.com/lockstep-tx/lockstep/region/posting"
 	"github.com/lockstep-tx/lockstep/region/protocol"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/remote"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
+
+// Repairer carries out repairs and operators' decisions.
+type Repairer struct {
+	remote.Client
+	Owners *slot.Map
+	// Rescan returns the findings of an earlier period, so that those beyond the store's limit can be listed.
+	Rescan func(ctx context.Context, from, to int64) ([]Finding, error)
+}
 
 // order of repairs: records first, for decisions are read from them; then barriers, for nothing may be done again meanwhile; then the
 // rows of books and what is missing in them, and only then counters, which are set from those; then calls.
@@ -42,24 +51,18 @@ func Plan(all []Finding) []Finding {
 	return append(out, roomFor(all)...)
 }
 
-// ErrRefused says that a participant or a region has refused a repair: it was not done, and would not be on the same facts.
-var ErrRefused = errors.New("the repair is refused")
-
-// refusals is how often a repair is refused on the same facts before it waits for a person. The first may be of what moved between
+// maxRefusals is how often a repair is refused on the same facts before it waits for a person. The first may be of what moved between
 // the look and the repair.
-const refusals = 2
+const maxRefusals = 2
 
-// errFailed says that somebody was asked for a repair and has failed at it, not that nobody could be reached.
-var errFailed = errors.New("the request failed")
-
-// failures is how often a repair fails on the same facts before it waits for a person: a participant whose database is away fails too.
+// MaxFailures is how often a repair fails on the same facts before it waits for a person: a participant whose database is away fails too.
 // Drift watch makes so many tries in some three hours.
-const failures = 12
+const MaxFailures = 12
 
 // Apply repairs one finding and writes down what came of it. A repair can be repeated; one that is refused (ErrRefused) or failed
 // leaves the finding open with the reason, and is an error. One that was found anew on the same facts and is refused again, or fails
 // ever again, is quarantined: only a person can end it.
-func (r *Reconciler) Apply(ctx context.Context, a *arbiter.Arbiter, f *Finding, at time.Time) error {
+func (r *Repairer) Apply(ctx context.Context, a *arbiter.Arbiter, f *Finding, at time.Time) error {
 	if f.Rest != "" {
 		if _, err := r.Next(ctx, a, f, at); err != nil {
 			return fmt.Errorf("%s %s: %w", f.Class, f.ID, err)
@@ -73,7 +76,7 @@ func (r *Reconciler) Apply(ctx context.Context, a *arbiter.Arbiter, f *Finding, 
 		case RejectedValue(err) != "": // The same repair works once the team has changed its own tables, so it is not given up.
 		case errors.Is(err, ErrRefused):
 			f.Refused++
-		case errors.Is(err, errFailed):
+		case errors.Is(err, remote.ErrFailed):
 			f.Failed++
 		}
 		if f.givenUp() {
@@ -108,24 +111,10 @@ func (f *Finding) putRepaired(ctx context.Context, a *arbiter.Arbiter) error {
 	return f.put(ctx, a)
 }
 
-// refusal is what an answer's status means for a repair; nil where it says nothing of it.
-func refusal(status int) error {
-	switch status {
-	case http.StatusConflict, http.StatusUnprocessableEntity:
-		return ErrRefused
-	case http.StatusInternalServerError:
-		return errFailed
-	}
-	return nil
-}
-
-// Refusal is for the errors of an Asker: Is says by it what the status that a region has answered means.
-func Refusal(status int, target error) bool { return target != nil && refusal(status) == target }
-
 // givenUp says whether a finding's repair was refused or has failed too often on the same facts.
-func (f *Finding) givenUp() bool { return f.Refused >= refusals || f.Failed >= failures }
+func (f *Finding) givenUp() bool { return f.Refused >= maxRefusals || f.Failed >= MaxFailures }
 
-func (r *Reconciler) repair(ctx context.Context, f *Finding) (string, error) {
+func (r *Repairer) repair(ctx context.Context, f *Finding) (string, error) {
 	if f.Repair == "" {
 		return "", fmt.Errorf("the finding has no automatic repair and needs manual review")
 	}
@@ -151,14 +140,14 @@ func (r *Reconciler) repair(ctx context.Context, f *Finding) (string, error) {
 	case LostConfirm, LostCancel, SetBack:
 		return r.resend(ctx, f)
 	case Unpublished:
-		raw, err := r.Ask.Post(ctx, f.Region, "/v1/drift/publish", f.Evidence)
+		raw, err := r.Post(ctx, f.Region, "/v1/drift/publish", f.Evidence)
 		return strings.TrimSpace(string(raw)), err
 	case Stale:
 		var e resume
 		if err := json.Unmarshal(f.Evidence, &e); err != nil {
 			return "", fmt.Errorf("the finding's evidence: %w", err)
 		}
-		raw, err := r.Ask.Post(ctx, f.Region, fmt.Sprintf("/v1/region/unstop?origin=%s&slot=%d", escape(e.Origin), e.Slot), nil)
+		raw, err := r.Post(ctx, f.Region, fmt.Sprintf("/v1/region/unstop?origin=%s&slot=%d", url.QueryEscape(e.Origin), e.Slot), nil)
 		return strings.TrimSpace(string(raw)), err
 	case PhantomHold:
 		if mutant.On(mutant.GuessesAmbiguous) {
@@ -177,36 +166,19 @@ func isMend(evidence json.RawMessage) bool {
 
 // atParticipant has a participant repair what is its own, under the fence rows of the transaction's and the account's slots at
 // the epochs that this reconciler knows: one that is behind is refused.
-func (r *Reconciler) atParticipant(ctx context.Context, f *Finding, path string) (string, error) {
-	endpoint := r.participants(f.Region)[f.Participant]
+func (r *Repairer) atParticipant(ctx context.Context, f *Finding, path string) (string, error) {
+	endpoint := r.Participants(f.Region)[f.Participant]
 	if endpoint == "" {
 		return "", fmt.Errorf("participant %s has no endpoint in %s", f.Participant, f.Region)
 	}
-	raw, _, err := r.call(ctx, nil, http.MethodPost, endpoint+path, f.Evidence, r.fences(f))
+	raw, _, err := r.Call(ctx, nil, http.MethodPost, endpoint+path, f.Evidence, remote.FenceHeaders(r.Owners, f.Gid, f.Account))
 	return strings.TrimSpace(string(raw)), err
 }
 
-// fences are the headers that say for which slots the reconciler speaks, and at which epochs.
-func (r *Reconciler) fences(f *Finding) map[string]string {
-	headers := map[string]string{"Content-Type": "application/json"}
-	fence := func(kind string, n int) {
-		if e := r.Owners[n].Epoch; e > 0 {
-			headers[kind+"Slot"], headers[kind+"Epoch"] = strconv.Itoa(n), strconv.FormatUint(uint64(e), 10)
-		}
-	}
-	if f.Gid != "" {
-		fence("Lockstep-", slot.Of(f.Gid))
-	}
-	if f.Account != "" {
-		fence("Lockstep-Account-", slot.Of(f.Account))
-	}
-	return headers
-}
-
 // stillCommitted reads the record again: no epoch refuses an apply, and a forced failover may have cut the decision since it was found.
-func (r *Reconciler) stillCommitted(ctx context.Context, f *Finding) (begunAt int64, _ error) {
-	var row RowAnswer
-	if err := r.get(ctx, &Report{}, f.Region, "/v1/drift/row?gid="+escape(f.Gid), &row); err != nil {
+func (r *Repairer) stillCommitted(ctx context.Context, f *Finding) (begunAt int64, _ error) {
+	row, err := r.Row(ctx, nil, f.Region, f.Gid)
+	if err != nil {
 		return 0, err
 	}
 	if row.Row == nil || !row.Row.Phase.Commit() {
@@ -216,7 +188,7 @@ func (r *Reconciler) stillCommitted(ctx context.Context, f *Finding) (begunAt in
 }
 
 // resend makes the call that was lost, at the participant of the region where it was: the barrier takes it once.
-func (r *Reconciler) resend(ctx context.Context, f *Finding) (string, error) {
+func (r *Repairer) resend(ctx context.Context, f *Finding) (string, error) {
 	var e resend
 	if err := json.Unmarshal(f.Evidence, &e); err != nil {
 		return "", fmt.Errorf("the finding's evidence: %w", err)
@@ -254,8 +226,8 @@ func (r *Reconciler) resend(ctx context.Context, f *Finding) (string, error) {
 
 // recordOf returns the record of a finding's branch, whose confirm is at path. A finding is stored in the arbiter,
 // so it has none of the client's headers, which may be credentials.
-func (r *Reconciler) recordOf(f *Finding, path string, accountSlot int) sender.Record {
-	endpoint := r.participants(f.Region)[f.Participant]
+func (r *Repairer) recordOf(f *Finding, path string, accountSlot int) sender.Record {
+	endpoint := r.Participants(f.Region)[f.Participant]
 	b := &txn.Branch{ID: txn.BranchID(f.Branch), Confirm: endpoint + path, Cancel: protocol.Sibling(endpoint+path, protocol.OpConfirm, protocol.OpCancel)}
 	record := sender.Routed(&txn.State{Gid: txn.Gid(f.Gid), Mode: txn.ModeTCC}, b, sender.Posted, r.Owners[slot.Of(f.Gid)].Epoch)
 	record.Participant, record.Region, record.Endpoint = f.Participant, f.Region, endpoint
@@ -263,13 +235,13 @@ func (r *Reconciler) recordOf(f *Finding, path string, accountSlot int) sender.R
 	return record
 }
 
-func (r *Reconciler) runner() sender.Runner { return sender.Runner{HTTP: r.client("")} }
+func (r *Repairer) runner() sender.Runner { return sender.Runner{HTTP: r.HTTPFor("")} }
 
 // repairError marks an error of the runner as a refusal or a failure, which count towards a finding's quarantine.
 func repairError(err error) error {
 	var kind error
 	if status, answered := errors.AsType[*protocol.StatusError](err); answered {
-		kind = refusal(status.Code)
+		kind = remote.ErrorOfStatus(status.Code)
 	} else if reason := sender.ReasonOf(err); reason != "" {
 		kind = ErrRefused
 	}

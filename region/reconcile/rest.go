@@ -23,12 +23,11 @@ var listedMax = 2000
 // recordsMax and recordsBytes are the same for findings that put a record back: each has it whole.
 var recordsMax, recordsBytes = 20_000, 64 << 20
 
-const (
-	// restStep is how much time of transactions is looked at at once for the next ones.
-	restStep = 5 * time.Second
-	// endedKept is how long a finding is kept that was repaired, and endedMax how many: the audit has them all.
-	endedKept, endedMax = 30 * 24 * time.Hour, 5000
-)
+// restStep is the period that one scan for unlisted findings covers.
+const restStep = 5 * time.Second
+
+// endedKept and endedMax limit the age and the number of stored findings that were repaired. The audit log has them all.
+const endedKept, endedMax = 30 * 24 * time.Hour, 5000
 
 // kin are findings that are counted together.
 type kin struct {
@@ -37,7 +36,7 @@ type kin struct {
 	status              Status // Open with a repair, Quarantined without
 }
 
-func (f *Finding) kin() kin {
+func (f *Finding) KinOf() kin {
 	k := kin{f.Class, f.Region, f.Participant, Open}
 	if f.Rest != "" {
 		k.status = f.Rest
@@ -53,7 +52,7 @@ func listed(found, known []Finding) []Finding {
 	room, there := map[kin]int{}, map[string]bool{}
 	rest, more := map[kin]*Finding{}, map[kin]*Finding{}
 	left := func(f *Finding, at int64) {
-		k := f.kin()
+		k := f.KinOf()
 		if more[k] == nil {
 			more[k] = &Finding{Class: k.class, Region: k.region, Participant: k.participant, Rest: k.status}
 			if was := rest[k]; was != nil {
@@ -61,7 +60,7 @@ func listed(found, known []Finding) []Finding {
 			}
 		}
 		if at > 0 {
-			more[k].Of.add(at)
+			more[k].Of.Add(at)
 		}
 	}
 	waived := acceptedWith(known)
@@ -73,11 +72,11 @@ func listed(found, known []Finding) []Finding {
 		case f.ofRecord() && f.Stands() && f.beyond(last):
 			later = append(later, f)
 		case f.Rest != "" && f.Stands() && !f.outlived():
-			rest[f.kin()] = f
+			rest[f.KinOf()] = f
 		case f.Rest == "" && f.Status != Repaired:
 			there[f.ID] = true
 			if f.Stands() && !f.ofRecord() {
-				room[f.kin()]++
+				room[f.KinOf()]++
 			}
 		}
 	}
@@ -89,7 +88,7 @@ func listed(found, known []Finding) []Finding {
 	for i := range found {
 		f := &found[i]
 		f.identify()
-		k := f.kin()
+		k := f.KinOf()
 		switch {
 		case there[f.ID]:
 			out = append(out, *f)
@@ -120,12 +119,12 @@ func acceptedWith(known []Finding) func(*Finding) bool {
 	accepted := map[kin][]Span{}
 	for i := range known {
 		if f := &known[i]; f.Rest != "" && f.Status == Accepted {
-			accepted[f.kin()] = append(accepted[f.kin()], f.Of)
+			accepted[f.KinOf()] = append(accepted[f.KinOf()], f.Of)
 		}
 	}
 	return func(f *Finding) bool {
 		at := f.finished()
-		return slices.ContainsFunc(accepted[f.kin()], func(s Span) bool { return at >= s.From && at < s.To })
+		return slices.ContainsFunc(accepted[f.KinOf()], func(s Span) bool { return at >= s.From && at < s.To })
 	}
 }
 
@@ -140,7 +139,7 @@ func lastRecords(found, known []Finding, waived func(*Finding) bool) map[kin]int
 			f.identify()
 			if f.ofRecord() && (f.Stands() || f.Status == "" && !waived(f)) && !seen[f.ID] {
 				seen[f.ID] = true
-				all[f.kin()] = append(all[f.kin()], one{f.finished(), int64(len(f.Evidence))})
+				all[f.KinOf()] = append(all[f.KinOf()], one{f.finished(), int64(len(f.Evidence))})
 			}
 		}
 	}
@@ -159,17 +158,17 @@ func lastRecords(found, known []Finding, waived func(*Finding) bool) map[kin]int
 }
 
 func (f *Finding) beyond(last map[kin]int64) bool {
-	at, full := last[f.kin()]
+	at, full := last[f.KinOf()]
 	return full && f.finished() > at
 }
 
 // finished is when the transaction finished whose record a finding puts back.
 func (f *Finding) finished() int64 {
 	var row struct{ FinishedAt int64 }
-	if f.at == 0 && json.Unmarshal(f.Evidence, &row) == nil {
+	if f.Scan.At == 0 && json.Unmarshal(f.Evidence, &row) == nil {
 		return row.FinishedAt
 	}
-	return f.at
+	return f.Scan.At
 }
 
 // roomFor gives those that stand for others of which the next can be listed.
@@ -177,14 +176,14 @@ func roomFor(all []Finding) (out []Finding) {
 	count, most := map[kin]int{}, map[kin]int{}
 	for i := range all {
 		if f := &all[i]; f.Rest == "" && f.Stands() {
-			count[f.kin()]++
+			count[f.KinOf()]++
 			if f.ofRecord() {
-				most[f.kin()] = recordsMax
+				most[f.KinOf()] = recordsMax
 			}
 		}
 	}
 	for i := range all {
-		if f := &all[i]; f.Rest != "" && f.Status == Open && 2*count[f.kin()] <= cmp.Or(most[f.kin()], listedMax) {
+		if f := &all[i]; f.Rest != "" && f.Status == Open && 2*count[f.KinOf()] <= cmp.Or(most[f.KinOf()], listedMax) {
 			out = append(out, *f)
 		}
 	}
@@ -202,10 +201,10 @@ func (f *Finding) say() {
 
 // Next lists the findings that f stands for, as far as there is room: those that are listed are repaired or decided first. It says whether there
 // are new ones. What is of no time is found again by the next look, or check of whole books.
-func (r *Reconciler) Next(ctx context.Context, a *arbiter.Arbiter, f *Finding, at time.Time) (bool, error) {
-	fresh, done := false, Span{f.Of.From, f.Of.From}
+func (r *Repairer) Next(ctx context.Context, a *arbiter.Arbiter, f *Finding, at time.Time) (bool, error) {
+	fresh, done := false, Span{From: f.Of.From, To: f.Of.From}
 	if f.Of.To > 0 {
-		whole, err := r.wholeFrom(ctx)
+		whole, err := r.WholeFrom(ctx)
 		if err != nil {
 			return false, err
 		}
@@ -217,34 +216,30 @@ func (r *Reconciler) Next(ctx context.Context, a *arbiter.Arbiter, f *Finding, a
 	}
 	for done.To < f.Of.To {
 		to := min(done.To+restStep.Milliseconds(), f.Of.To)
-		rep, err := r.detect(ctx, done.To, to, secondPass, pacer{})
-		if err == nil && len(rep.Skipped) > 0 {
-			err = fmt.Errorf("not everything could be scanned: %s", rep.Skipped[0])
-		}
+		found, err := r.Rescan(ctx, done.To, to)
 		if err != nil {
 			return fresh, err
 		}
-		found, err := Save(ctx, a, rep.Findings, at)
-		if err != nil {
+		if found, err = Save(ctx, a, found, at); err != nil {
 			return fresh, err
 		}
 		full := false
 		for i := range found {
 			o := &found[i]
 			full = full || o.ID == f.ID
-			fresh = fresh || o.Rest == "" && o.kin() == f.kin() && o.FoundMillis == at.UnixMilli()
+			fresh = fresh || o.Rest == "" && o.KinOf() == f.KinOf() && o.FoundMillis == at.UnixMilli()
 		}
 		if full { // the rest of this time is still left
 			break
 		}
 		done.To = to
 	}
-	return fresh, f.worked(ctx, a, done, at)
+	return fresh, f.MarkListed(ctx, a, done, at)
 }
 
 // NextAlike lists the next findings of which the same can be decided as of f, when those that are listed are decided; none where there are no
 // more, or no room.
-func (r *Reconciler) NextAlike(ctx context.Context, a *arbiter.Arbiter, f *Finding, what string, at time.Time) ([]*Finding, error) {
+func (r *Repairer) NextAlike(ctx context.Context, a *arbiter.Arbiter, f *Finding, what string, at time.Time) ([]*Finding, error) {
 	all, err := List(ctx, a)
 	if err != nil {
 		return nil, err
@@ -266,8 +261,8 @@ func (r *Reconciler) NextAlike(ctx context.Context, a *arbiter.Arbiter, f *Findi
 	return nil, nil
 }
 
-// worked takes from what a finding stands for the time that was looked at. A watch may have added to it meanwhile.
-func (f *Finding) worked(ctx context.Context, a *arbiter.Arbiter, done Span, at time.Time) error {
+// MarkListed takes from what a finding stands for the time that was looked at. A watch may have added to it meanwhile.
+func (f *Finding) MarkListed(ctx context.Context, a *arbiter.Arbiter, done Span, at time.Time) error {
 	row, err := a.Get(ctx, driftTable, f.ID)
 	if err != nil {
 		return err
@@ -280,7 +275,7 @@ func (f *Finding) worked(ctx context.Context, a *arbiter.Arbiter, done Span, at 
 		*f = now // a person has accepted it
 		return nil
 	}
-	if now.Of = now.Of.without(done); now.Of.To > 0 {
+	if now.Of = now.Of.Without(done); now.Of.To > 0 {
 		now.Outcome = "those that are listed come first"
 		now.say()
 	} else {

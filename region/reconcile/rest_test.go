@@ -12,31 +12,32 @@ import (
 
 	"github.com/lockstep-tx/lockstep/region/arbiter"
 	"github.com/lockstep-tx/lockstep/region/arbiter/arbitertest"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/drifttest"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
 // taking are books that take an effect which is sent again.
 type taking struct {
-	*books
+	*drifttest.Books
 	took map[string]int
 }
 
 func (b taking) RoundTrip(r *http.Request) (*http.Response, error) {
 	if !strings.HasSuffix(r.URL.Path, "/apply") {
-		return b.books.RoundTrip(r)
+		return b.Books.RoundTrip(r)
 	}
 	key := r.URL.Query().Get("gid") + " " + r.URL.Query().Get("branch_id")
 	b.took[key]++
-	in := b.has[key]
+	in := b.Has[key]
 	in.Ops = map[string]string{"confirm": "apply"}
 	if in.Books != nil {
 		payload, err := io.ReadAll(r.Body)
 		if err != nil {
 			return nil, err
 		}
-		in.Books = posted(pays(b.t, payload))
+		in.Books = drifttest.Posted(drifttest.Pays(b.T, payload))
 	}
-	b.has[key] = in
+	b.Has[key] = in
 	return &http.Response{StatusCode: http.StatusOK, Header: http.Header{}, Body: http.NoBody, Request: r}, nil
 }
 
@@ -48,17 +49,17 @@ func lostAll(t *testing.T, home string) (*Reconciler, taking) {
 }
 
 // lostAllOf is lostAll with the regions' journals.
-func lostAllOf(t *testing.T, home string) (*Reconciler, *pair, taking) {
+func lostAllOf(t *testing.T, home string) (*Reconciler, *drifttest.Pair, taking) {
 	t.Helper()
 	was := listedMax
 	listedMax = 3
 	t.Cleanup(func() { listedMax = was })
-	p := newPair(t, 40, 0)
-	p.copied()
+	p := drifttest.NewPair(t, 40, 0)
+	p.Copied()
 	b, r := bare(p, false)
-	for key, in := range b.has {
+	for key, in := range b.Has {
 		in.Ops = nil
-		b.has[key] = in
+		b.Has[key] = in
 	}
 	for n := range r.Owners {
 		r.Owners[n] = slot.Owner{Region: home, Epoch: 101}
@@ -71,7 +72,7 @@ func lostAllOf(t *testing.T, home string) (*Reconciler, *pair, taking) {
 // look looks at everything and gives what stands then.
 func look(t *testing.T, r *Reconciler, a *arbiter.Arbiter) (standing []Finding) {
 	t.Helper()
-	rep, err := r.Detect(t.Context(), base, base+1_000_000)
+	rep, err := r.Detect(t.Context(), drifttest.Base, drifttest.Base+1_000_000)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -199,13 +200,13 @@ func lostRecords(t *testing.T, atOnce, bytes, most int) {
 	listedMax, recordsMax, recordsBytes = 3, atOnce, bytes
 	t.Cleanup(func() { listedMax, recordsMax, recordsBytes = was, records, all })
 	a, _ := arbitertest.Start(t)
-	p := newPair(t, 40, 0)
-	for _, row := range p.rows[5:] {
-		p.west.behind("DELETE FROM lockstep_journal WHERE gid = ?", []byte(row.Gid))
+	p := drifttest.NewPair(t, 40, 0)
+	for _, row := range p.Rows[5:] {
+		p.West.Behind("DELETE FROM lockstep_journal WHERE gid = ?", []byte(row.Gid))
 	}
-	r := p.reconciler()
-	for _, from := range []int64{p.rows[20].FinishedAt, base} {
-		rep, err := r.Detect(t.Context(), from, base+1_000_000)
+	r := newReconciler(p)
+	for _, from := range []int64{p.Rows[20].FinishedAt, drifttest.Base} {
+		rep, err := r.Detect(t.Context(), from, drifttest.Base+1_000_000)
 		if err != nil || len(rep.Findings) == 0 {
 			t.Fatalf("%+v, %v", rep, err)
 		}
@@ -243,7 +244,7 @@ func TestWhatWasNotListedInTimeIsAPersons(t *testing.T) {
 	r, p, books := lostAllOf(t, "north")
 	r.Regions = []string{"east"}
 	standing := look(t, r, a)
-	p.east.mux = newMux(&Served{Journal: p.east.j, Index: 1, Bodies: time.Hour})
+	p.East.Mux = drifttest.NewMux(&Served{Journal: p.East.Journal, Index: 1, Bodies: time.Hour})
 	for range 2 {
 		all, err := List(t.Context(), a)
 		if err != nil {
@@ -279,7 +280,7 @@ func TestAPersonMayAcceptWhatIsNotListed(t *testing.T) {
 
 // widening is a region where a watch adds to what is not listed, while that is worked off.
 type widening struct {
-	*pair
+	*drifttest.Pair
 	add func()
 }
 
@@ -289,33 +290,33 @@ func (w *widening) Get(ctx context.Context, region, path string) ([]byte, error)
 		w.add()
 		w.add = nil
 	}
-	return w.pair.Get(ctx, region, path)
+	return w.Pair.Get(ctx, region, path)
 }
 
 // TestWhatAWatchAddsToTheRestMeanwhileIsNotForgotten: only the time that was looked at is done with.
 func TestWhatAWatchAddsToTheRestMeanwhileIsNotForgotten(t *testing.T) {
 	a, _ := arbitertest.Start(t)
 	for _, tc := range []struct{ added, left Span }{
-		{Span{base + 1000, base + 2000}, Span{}},
-		{Span{base + 2000, base + 9000}, Span{base + 3000, base + 9000}},
-		{Span{base - 5000, base + 3000}, Span{base - 5000, base}},
+		{Span{From: drifttest.Base + 1000, To: drifttest.Base + 2000}, Span{}},
+		{Span{From: drifttest.Base + 2000, To: drifttest.Base + 9000}, Span{From: drifttest.Base + 3000, To: drifttest.Base + 9000}},
+		{Span{From: drifttest.Base - 5000, To: drifttest.Base + 3000}, Span{From: drifttest.Base - 5000, To: drifttest.Base}},
 	} {
-		p := newPair(t, 0, 0)
-		r := p.reconciler()
-		r.Table = ledgerAt("http://127.0.0.1:1/") // nothing is asked of it
-		f := Finding{Class: LostConfirm, Region: "east", Participant: "ledger", Rest: Open, Status: Open, Of: Span{base, base + 3000}, Account: fmt.Sprint(tc.added.From)}
+		p := drifttest.NewPair(t, 0, 0)
+		r := newReconciler(p)
+		r.Table = drifttest.LedgerAt("http://127.0.0.1:1/") // nothing is asked of it
+		f := Finding{Class: LostConfirm, Region: "east", Participant: "ledger", Rest: Open, Status: Open, Of: Span{From: drifttest.Base, To: drifttest.Base + 3000}, Account: fmt.Sprint(tc.added.From)}
 		f.identify()
 		if err := f.put(t.Context(), a); err != nil {
 			t.Fatal(err)
 		}
 		watched := f
 		r.Ask = &widening{p, func() {
-			watched.Of.join(tc.added)
+			watched.Of.Join(tc.added)
 			if err := watched.put(t.Context(), a); err != nil {
 				t.Error(err)
 			}
 		}}
-		r.HTTP = &http.Client{Transport: newBooks(p)}
+		r.HTTP = &http.Client{Transport: drifttest.NewBooks(p)}
 		if _, err := r.Next(t.Context(), a, &f, time.Now()); err != nil || f.Stands() != (tc.left.To > 0) || f.Stands() && f.Of != tc.left {
 			t.Errorf("%v was added: %+v, %v", tc.added, f, err)
 		}

@@ -9,9 +9,6 @@ import (
 	"github.com/lockstep-tx/lockstep/region/arbiter"
 )
 
-// This file puts records back into a journal that has lost them (D14 to D16, D18, D20). Under load the events of transactions lie between
-// those of others: where a journal has lost several, each continues what another has, and none can be put back alone.
-
 // together are the records that a region is to have back in one slot.
 type together struct {
 	rows [][]byte
@@ -29,6 +26,9 @@ func (f *Finding) ofRecord() bool {
 
 // RestoresRecord reports whether the finding's repair puts a record back into a journal.
 func (f *Finding) RestoresRecord() bool { return f.ofRecord() }
+
+// This section puts records back into a journal that has lost them (D14 to D16, D18, D20). Under load the events of transactions lie between
+// those of others: where a journal has lost several, each continues what another has, and none can be put back alone.
 
 // besides tells findings of records in list of all others that stand in their slot, also of those that were given up.
 func besides(all, list []Finding) {
@@ -50,24 +50,24 @@ func besides(all, list []Finding) {
 	}
 	for i := range list {
 		if f := &list[i]; f.ofRecord() {
-			f.beside = by[inSlot{f.Region, f.Slot}]
+			f.Scan.Beside = by[inSlot{f.Region, f.Slot}]
 		}
 	}
 }
 
 // restore puts a finding's record back. Where it is refused alone, all of its slot are sent with it, once: then each is there, or will not be.
-func (r *Reconciler) restore(ctx context.Context, f *Finding) (string, error) {
+func (r *Repairer) restore(ctx context.Context, f *Finding) (string, error) {
 	const path = "/v1/drift/restore"
-	raw, err := r.Ask.Post(ctx, f.Region, path, f.Evidence)
-	if all := f.beside; errors.Is(err, ErrRefused) && all != nil && !all.sent && len(all.rows) > 1 {
-		raw, err = r.Ask.Post(ctx, f.Region, path, bytes.Join(append([][]byte{f.Evidence}, all.rows...), []byte("\n")))
+	raw, err := r.Post(ctx, f.Region, path, f.Evidence)
+	if all := f.Scan.Beside; errors.Is(err, ErrRefused) && all != nil && !all.sent && len(all.rows) > 1 {
+		raw, err = r.Post(ctx, f.Region, path, bytes.Join(append([][]byte{f.Evidence}, all.rows...), []byte("\n")))
 		all.sent = err == nil || errors.Is(err, ErrRefused)
 	}
 	return strings.TrimSpace(string(raw)), err
 }
 
 // again is a repair that a person has asked for once more.
-func (r *Reconciler) again(ctx context.Context, a *arbiter.Arbiter, f *Finding) (string, error) {
+func (r *Repairer) again(ctx context.Context, a *arbiter.Arbiter, f *Finding) (string, error) {
 	outcome, err := r.repair(ctx, f)
 	if !errors.Is(err, ErrRefused) || !f.ofRecord() {
 		return outcome, err

@@ -1,6 +1,10 @@
 package reconcile
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/messages"
+)
 
 // This file keeps a partial scan from closing findings about records that it has not read.
 
@@ -30,7 +34,7 @@ func (s *scope) covers(f *Finding) bool {
 }
 
 // repairable reports whether a participant has a finding with an automatic repair.
-func (rep *Report) repairable(participant string) bool {
+func (rep *ScanReport) repairable(participant string) bool {
 	return slices.ContainsFunc(rep.Findings, func(f Finding) bool { return f.Participant == participant && f.Repair != "" })
 }
 
@@ -40,15 +44,15 @@ func (f *Finding) ofAccounts() bool {
 }
 
 // restIsOver reports whether a finding that stands for unlisted accounts is disproved: a full scan found only listed faults.
-func (r *Reconciler) restIsOver(rest *Finding, all []Finding) bool {
-	faulty, checked := r.looked.faulty[place{rest.Region, rest.Participant}]
+func (r *Scanner) restIsOver(rest *Finding, all []Finding) bool {
+	faulty, checked := r.looked.faulty[messages.Place{Region: rest.Region, Participant: rest.Participant}]
 	if !checked || r.looked.scopes[rest.Participant] != nil || !rest.ofAccounts() || rest.Of.To > 0 || rest.FoundMillis >= r.looked.begun {
 		return false
 	}
 	isListed := map[string]bool{}
 	for i := range all {
 		if f := &all[i]; f.Rest == "" && f.Status != Repaired && f.Region == rest.Region && f.Participant == rest.Participant && f.ofAccounts() {
-			isListed[f.subject()] = true
+			isListed[f.subjectOf()] = true
 		}
 	}
 	for subject, isFaulty := range faulty {

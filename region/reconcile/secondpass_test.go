@@ -8,23 +8,12 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lockstep-tx/lockstep/coordinator/engine"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/drifttest"
 )
-
-// peak adds transactions to both journals, at even distances from a time ago until now.
-func (p *pair) peak(transactions int, length time.Duration) (rows []engine.Row) {
-	for i := range transactions {
-		rows = append(rows, p.paid(1, length*time.Duration(transactions-i)/time.Duration(transactions))...)
-	}
-	p.append(rows)
-	p.publish(rows)
-	p.apply(rows)
-	return rows
-}
 
 // olderRelease answers like regions that lack some routes.
 type olderRelease struct {
-	*pair
+	*drifttest.Pair
 	lacks []string
 }
 
@@ -32,24 +21,24 @@ func (o olderRelease) Get(ctx context.Context, region, path string) ([]byte, err
 	if route, _, _ := strings.Cut(path, "?"); slices.Contains(o.lacks, route) {
 		return nil, errors.New("404 page not found")
 	}
-	return o.pair.Get(ctx, region, path)
+	return o.Pair.Get(ctx, region, path)
 }
 
 // No window and no recheck runs during a step of the second pass. Its size must not depend on how quiet the step before was.
 func TestAStepOfTheSecondPassIsBounded(t *testing.T) {
 	const transactions = 2500
-	p := newPair(t, 0, 0)
-	rows := p.peak(transactions, 10*time.Minute)
-	p.alter(&rows[0])
+	p := drifttest.NewPair(t, 0, 0)
+	rows := p.Peak(transactions, 10*time.Minute)
+	p.Alter(&rows[0])
 	for name, ask := range map[string]Asker{"this release": p, "an older release": olderRelease{p, []string{"/v1/drift/reach"}}} {
 		t.Run(name, func(t *testing.T) {
-			w, found, said := p.watch(time.Hour)
-			w.Rec.Ask = ask
+			w, found, said := newWatch(p, time.Hour)
+			w.Scanner.Ask = ask
 			w.at.To = time.Now().UnixMilli()
 			w.stride = strideMax // The last pass ended in hours without traffic.
 			var total, largest uint64
 			note := w.Looked
-			w.Looked = func(rep *Report, from, to int64, rest time.Duration) {
+			w.Looked = func(rep *ScanReport, from, to int64, rest time.Duration) {
 				total += rep.Transactions
 				largest = max(largest, rep.Transactions)
 				note(rep, from, to, rest)
@@ -69,23 +58,23 @@ func TestAStepOfTheSecondPassIsBounded(t *testing.T) {
 
 func TestARecheckFetchesOnlyTheSecondsThatDiffer(t *testing.T) {
 	const transactions = 480
-	p := newPair(t, 0, 0)
-	rows := p.peak(transactions, 4*time.Minute)
+	p := drifttest.NewPair(t, 0, 0)
+	rows := p.Peak(transactions, 4*time.Minute)
 	altered, deleted := &rows[10], &rows[300]
-	p.alter(altered)
-	p.west.behind("DELETE FROM lockstep_journal WHERE gid = ?", []byte(deleted.Gid))
+	p.Alter(altered)
+	p.West.Behind("DELETE FROM lockstep_journal WHERE gid = ?", []byte(deleted.Gid))
 	for name, c := range map[string]struct {
 		ask  Asker
 		most uint64
 	}{"this release": {p, 6}, "an older release": {olderRelease{p, []string{"/v1/drift/checksums"}}, transactions}} {
 		t.Run(name, func(t *testing.T) {
-			w, found, said := p.watch(time.Minute)
-			w.Rec.Ask, w.Memory, w.KeepUp = c.ask, &Memory{}, true
+			w, found, said := newWatch(p, time.Minute)
+			w.Scanner.Ask, w.Memory, w.KeepUp = c.ask, &Memory{}, true
 			w.at.To = time.Now().UnixMilli()
 			w.at.At = w.at.To
 			var compared uint64
 			note := w.Looked
-			w.Looked = func(rep *Report, from, to int64, rest time.Duration) {
+			w.Looked = func(rep *ScanReport, from, to int64, rest time.Duration) {
 				compared += rep.Transactions
 				note(rep, from, to, rest)
 			}

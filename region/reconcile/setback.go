@@ -6,6 +6,9 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/lockstep-tx/lockstep/region/protocol"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/messages"
 )
 
 // This file tells a participant whose database was set back to a backup (D21) from single effects that are missing: of a time
@@ -28,8 +31,8 @@ const (
 	setBackEdge = 5 * time.Second
 )
 
-// seen takes note of a branch for setBack.
-func (rep *Report) seen(participant string, a *asked, in *inspected, found bool) {
+// seen takes note of a branch for MarkSetBack.
+func (rep *ScanReport) seen(participant string, a *asked, in *protocol.Inspected, found bool) {
 	if !a.tx.Commit || in.Books == nil {
 		return
 	}
@@ -47,8 +50,8 @@ func (rep *Report) seen(participant string, a *asked, in *inspected, found bool)
 	rep.branches[participant] = append(list, b)
 }
 
-// setBack names what a region's participants have lost of a time whole.
-func (rep *Report) setBack() {
+// MarkSetBack names what a region's participants have lost of a time whole.
+func (rep *ScanReport) setBack() {
 	for _, list := range rep.branches {
 		slices.SortStableFunc(list, func(a, b branchSeen) int { return cmp.Compare(a.at, b.at) })
 		for _, row := range gone(list) {
@@ -56,7 +59,7 @@ func (rep *Report) setBack() {
 			edge := setBackEdge.Milliseconds()
 			for _, b := range list {
 				if b.absent && b.finding >= 0 && b.at >= first-edge && b.at <= last+edge {
-					rep.Findings[b.finding].setBack(fmt.Sprintf("any of %d branches that finished from %d to %d", row[1]-row[0], first, last))
+					rep.Findings[b.finding].MarkSetBack(fmt.Sprintf("any of %d branches that finished from %d to %d", row[1]-row[0], first, last))
 				}
 			}
 		}
@@ -79,8 +82,8 @@ func gone(list []branchSeen) (out [][2]int) {
 	return out
 }
 
-// setBack makes a missing effect part of a database that was set back. Of the own accounts nothing is repaired without a person.
-func (f *Finding) setBack(others string) {
+// MarkSetBack makes a missing effect part of a database that was set back. Of the own accounts nothing is repaired without a person.
+func (f *Finding) MarkSetBack(others string) {
 	own := f.Class == NeverTried
 	f.Class = SetBack
 	f.Text = fmt.Sprintf("the decision is commit, and %s in %s has no trace of it, nor of %s: its database was set back", f.Participant, f.Region, others)
@@ -100,12 +103,12 @@ const setBackFacts = "nothing of it is there since its database was set back"
 // it are looked at.
 func stillSetBack(found, known []Finding) {
 	type key struct{ region, participant, gid, branch string }
-	was, unlisted := map[key]*Finding{}, map[place][]Span{}
+	was, unlisted := map[key]*Finding{}, map[messages.Place][]Span{}
 	for i := range known {
 		switch f := &known[i]; {
 		case f.Class != SetBack || f.Status == Repaired:
 		case f.Rest != "":
-			at := place{f.Region, f.Participant}
+			at := messages.Place{Region: f.Region, Participant: f.Participant}
 			unlisted[at] = append(unlisted[at], f.Of)
 		case f.Branch != "":
 			was[key{f.Region, f.Participant, f.Gid, f.Branch}] = f
@@ -121,8 +124,8 @@ func stillSetBack(found, known []Finding) {
 			if f.Unproven {
 				f.Text += unprovenText
 			}
-		} else if f.absent && slices.ContainsFunc(unlisted[place{f.Region, f.Participant}], func(s Span) bool { return f.at >= s.From && f.at < s.To }) {
-			f.setBack("many that finished about then")
+		} else if f.Scan.Absent && slices.ContainsFunc(unlisted[messages.Place{Region: f.Region, Participant: f.Participant}], func(s Span) bool { return f.Scan.At >= s.From && f.Scan.At < s.To }) {
+			f.MarkSetBack("many that finished about then")
 		}
 	}
 }

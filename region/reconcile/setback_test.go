@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/region/arbiter/arbitertest"
+	"github.com/lockstep-tx/lockstep/region/protocol"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/drifttest"
 )
 
 // TestAForgedRecordIsNotDoneWithWhatARestoreHasLost: whoever has all that is lost done again is not to make money by a record that no chain
@@ -18,8 +20,8 @@ func TestAForgedRecordIsNotDoneWithWhatARestoreHasLost(t *testing.T) {
 			r, p, lost := lostAllOf(t, home)
 			r.Regions, listedMax = []string{"east"}, 100
 			lost.setBack()
-			forged := string(p.rows[12].Gid)
-			p.east.behind("UPDATE lockstep_journal SET closed = CAST(replace(closed, 'user-0', 'uzer-0') AS BLOB) WHERE gid = ?", []byte(forged))
+			forged := string(p.Rows[12].Gid)
+			p.East.Behind("UPDATE lockstep_journal SET closed = CAST(replace(closed, 'user-0', 'uzer-0') AS BLOB) WHERE gid = ?", []byte(forged))
 			for range 2 { // also when it is found again
 				standing := look(t, r, a)
 				at := slices.IndexFunc(standing, func(f Finding) bool { return f.Gid == forged })
@@ -37,11 +39,11 @@ func TestAForgedRecordIsNotDoneWithWhatARestoreHasLost(t *testing.T) {
 	}
 }
 
-// setBack has the books say that they have nothing of any branch.
+// MarkSetBack has the books say that they have nothing of any branch.
 func (b taking) setBack() {
-	for key, in := range b.has {
-		in.Ops, in.Books = nil, &booked{}
-		b.has[key] = in
+	for key, in := range b.Has {
+		in.Ops, in.Books = nil, &protocol.Books{}
+		b.Has[key] = in
 	}
 }
 
@@ -64,12 +66,12 @@ func TestTheRestOfADatabaseThatWasSetBackStaysThat(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			for at := base; at < base+100; at += 5 { // fewer than tell a database that was set back
-				rep, err := r.detect(t.Context(), at, at+5, secondPass, pacer{})
+			for at := drifttest.Base; at < drifttest.Base+100; at += 5 { // fewer than tell a database that was set back
+				scanned, err := r.scanner().rescan(t.Context(), at, at+5)
 				if err != nil {
 					t.Fatal(err)
 				}
-				found, err := Save(t.Context(), a, rep.Findings, time.Now())
+				found, err := Save(t.Context(), a, scanned, time.Now())
 				if err != nil {
 					t.Fatal(err)
 				}

@@ -6,15 +6,14 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net/url"
 	"slices"
 
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/remote"
 	"github.com/lockstep-tx/lockstep/region/rowdiff"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
-
-// This file finds a journal that reports an abort although a settlement has committed the transaction.
-// A settlement is in no hash chain, so a journal that is rebuilt from other regions' events lacks it.
 
 // overrulePath stores a committed record beside an abort. It first checks that every branch is posted, so a forged record does not spread.
 const overrulePath = "/v1/region/divergence/overrule"
@@ -24,15 +23,18 @@ type settlement struct {
 	Committed []byte `json:"committed"`
 }
 
+// This section finds a journal that reports an abort although a settlement has committed the transaction.
+// A settlement is in no hash chain, so a journal that is rebuilt from other regions' events lacks it.
+
 // settlements compares all settlements of the regions that have answered, whatever the scan's window. There are few.
-func (r *Reconciler) settlements(ctx context.Context, rep *Report, answered []string) {
+func (r *Scanner) settlements(ctx context.Context, rep *ScanReport, answered []string) {
 	if len(answered) < 2 {
 		return
 	}
 	has, sources := map[string]map[string]bool{}, map[string]string{}
 	for _, region := range answered {
 		var answer FinishedAnswer
-		if err := r.get(ctx, rep, region, "/v1/drift/finished?from=0&to=0&settled=true", &answer); err != nil {
+		if err := r.Get(ctx, rep, region, "/v1/drift/finished?from=0&to=0&settled=true", &answer); err != nil {
 			rep.skip("settlements of %s: %v", region, err)
 		} else if answer.Settled != nil {
 			has[region] = map[string]bool{}
@@ -53,25 +55,25 @@ func (r *Reconciler) settlements(ctx context.Context, rep *Report, answered []st
 	}
 }
 
-func (r *Reconciler) lacksSettlement(ctx context.Context, rep *Report, region, source, gid string) error {
+func (r *Scanner) lacksSettlement(ctx context.Context, rep *ScanReport, region, source, gid string) error {
 	var here, there RowAnswer
-	path := "/v1/drift/row?gid=" + escape(gid)
-	if err := r.get(ctx, rep, region, path, &here); err != nil || here.Row == nil || here.Row.Phase != txn.PhaseAborted || here.Settlement != nil {
+	path := "/v1/drift/row?gid=" + url.QueryEscape(gid)
+	if err := r.Get(ctx, rep, region, path, &here); err != nil || here.Row == nil || here.Row.Phase != txn.PhaseAborted || here.Settlement != nil {
 		return err
 	}
-	if err := r.get(ctx, rep, source, path, &there); err != nil || there.Settlement == nil {
+	if err := r.Get(ctx, rep, source, path, &there); err != nil || there.Settlement == nil {
 		return err
 	}
 	f := Finding{Class: SettlementMissing, Region: region, Gid: gid, Slot: slot.Of(gid), Facts: "the settlement is missing",
 		Text: fmt.Sprintf("%s reports %s as aborted, but by the journal of %s a settlement has committed it", region, gid, source)}
-	f.differs(rowdiff.Of("outcome", txn.PhaseAborted.String(), txn.PhaseCommitted.String()))
-	f.proposes("copy the settlement from "+source+", if all its branches are posted", settlement{*there.Settlement})
+	f.SetDifferences(rowdiff.Of("outcome", txn.PhaseAborted.String(), txn.PhaseCommitted.String()))
+	f.Propose("copy the settlement from "+source+", if all its branches are posted", settlement{*there.Settlement})
 	rep.Findings = append(rep.Findings, f)
 	return nil
 }
 
 // awaitsSettlement reports whether this scan has found that a region's record of a transaction has the wrong outcome.
-func (rep *Report) awaitsSettlement(region, gid string) bool {
+func (rep *ScanReport) awaitsSettlement(region, gid string) bool {
 	for i := range rep.Findings {
 		if f := &rep.Findings[i]; f.Class == SettlementMissing && f.Region == region && f.Gid == gid {
 			return true
@@ -80,13 +82,13 @@ func (rep *Report) awaitsSettlement(region, gid string) bool {
 	return false
 }
 
-func (r *Reconciler) copySettlement(ctx context.Context, f *Finding) (string, error) {
+func (r *Repairer) copySettlement(ctx context.Context, f *Finding) (string, error) {
 	var evidence settlement
 	if err := json.Unmarshal(f.Evidence, &evidence); err != nil {
 		return "", fmt.Errorf("the finding's evidence: %w", err)
 	}
 	var result struct{ Error string }
-	raw, err := r.Ask.Post(ctx, f.Region, overrulePath+"?gid="+escape(f.Gid), evidence.Committed)
+	raw, err := r.Post(ctx, f.Region, overrulePath+"?gid="+url.QueryEscape(f.Gid), evidence.Committed)
 	if err == nil {
 		err = json.Unmarshal(raw, &result)
 	}
@@ -94,14 +96,9 @@ func (r *Reconciler) copySettlement(ctx context.Context, f *Finding) (string, er
 	case err != nil:
 		return "", err
 	case result.Error != "":
-		return "", fmt.Errorf("%w: %s", errFailed, result.Error)
-	case !r.hasSettlement(ctx, f):
+		return "", fmt.Errorf("%w: %s", remote.ErrFailed, result.Error)
+	case !r.HasSettlement(ctx, f.Region, f.Gid):
 		return "", errors.New("the settlement could not be read back")
 	}
 	return "the journal now reports the commit", nil
-}
-
-func (r *Reconciler) hasSettlement(ctx context.Context, f *Finding) bool {
-	var row RowAnswer
-	return r.get(ctx, &Report{}, f.Region, "/v1/drift/row?gid="+escape(f.Gid), &row) == nil && row.Settlement != nil
 }

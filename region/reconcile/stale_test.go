@@ -18,12 +18,12 @@ func TestABackgroundScanDoesNotReopenWhatWasRepairedMeanwhile(t *testing.T) {
 	if err := saved[0].put(t.Context(), a); err != nil {
 		t.Fatal(err)
 	}
-	w := &Watch{Arbiter: a, Interval: time.Minute}
+	w := &Scheduler{Arbiter: a, Interval: time.Minute}
 	for _, scan := range []struct {
 		began time.Time
 		want  Status
 	}{{repairedAt.Add(-time.Second), Repaired}, {repairedAt.Add(time.Minute), Open}} {
-		w.keep(t.Context(), nil, &Report{Findings: []Finding{finding}, Behind: true}, scan.began)
+		w.keep(t.Context(), nil, &ScanReport{Findings: []Finding{finding}, Behind: true}, scan.began)
 		if list, err := List(t.Context(), a); err != nil || list[0].Status != scan.want {
 			t.Errorf("%+v, %v; want %s", list, err, scan.want)
 		}

@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/region/protocol"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/messages"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/remote"
 	"github.com/lockstep-tx/lockstep/region/rowdiff"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
@@ -23,7 +25,7 @@ import (
 type audit struct {
 	Invariants            bool
 	Fences                []fenceRow
-	Malformed, Unassigned []branchKey
+	Malformed, Unassigned []messages.BranchKey
 	DamagedReleases       []struct{ Slot, Epoch int64 } `json:"damaged_releases"`
 	MalformedFields       [][]rowdiff.Difference        `json:"malformed_fields"`
 	Faults                []rowdiff.Fault
@@ -41,8 +43,8 @@ type audit struct {
 
 // stateScan is one comparison of a participant across regions.
 type stateScan struct {
-	*Reconciler
-	rep  *Report
+	*Scanner
+	rep  *ScanReport
 	name string
 	// since is when the comparison with the journal begins, in Unix milliseconds.
 	since  int64
@@ -61,7 +63,7 @@ type stateScan struct {
 const watchedWindow = time.Hour
 
 // compareStates compares the accounts and the state of every participant.
-func (r *Reconciler) compareStates(ctx context.Context, rep *Report, since int64) {
+func (r *Scanner) compareStates(ctx context.Context, rep *ScanReport, since int64) {
 	for _, p := range r.Table.Databases() {
 		r.compareAccounts(ctx, rep, p.Name, since)
 		r.compareState(ctx, rep, p.Name, r.Regions, since)
@@ -70,13 +72,13 @@ func (r *Reconciler) compareStates(ctx context.Context, rep *Report, since int64
 
 // compareState reports a participant's drift in some regions. Regions are read at different times, so it reports only
 // what two scans both find.
-func (r *Reconciler) compareState(ctx context.Context, rep *Report, name string, regions []string, since int64) {
+func (r *Scanner) compareState(ctx context.Context, rep *ScanReport, name string, regions []string, since int64) {
 	first, err := r.scanState(ctx, rep, name, regions, since)
 	second := first
 	if err == nil && (len(first.found) > 0 || len(first.waiting(first)) > 0) {
 		wait := cmp.Or(r.Moving, time.Second)
 		rep.waited += wait
-		if err = sleep(ctx, wait); err == nil {
+		if err = remote.Sleep(ctx, wait); err == nil {
 			err = first.awaitRepairs(ctx, regions, wait)
 		}
 		if err == nil {
@@ -86,7 +88,7 @@ func (r *Reconciler) compareState(ctx context.Context, rep *Report, name string,
 	if err != nil {
 		rep.skip("state of %s: %v", name, err)
 		for _, region := range regions {
-			delete(r.looked.faulty, place{region, name})
+			delete(r.looked.faulty, messages.Place{Region: region, Participant: name})
 		}
 		return
 	}
@@ -94,7 +96,7 @@ func (r *Reconciler) compareState(ctx context.Context, rep *Report, name string,
 		rep.skip("%d accounts of %s, such as %s: %s", len(waiting), name, waiting[0], second.undecided[waiting[0]])
 	}
 	keepOpen := func(region, subject string) {
-		if faulty := r.looked.faulty[place{region, name}]; faulty != nil {
+		if faulty := r.looked.faulty[messages.Place{Region: region, Participant: name}]; faulty != nil {
 			faulty[subject] = true
 		}
 	}
@@ -104,15 +106,15 @@ func (r *Reconciler) compareState(ctx context.Context, rep *Report, name string,
 		}
 	}
 	for _, f := range second.explained {
-		keepOpen(f.Region, f.subject())
+		keepOpen(f.Region, f.subjectOf())
 	}
 	seen := map[string]string{}
 	for _, f := range first.found {
-		seen[f.ID] = f.facts()
+		seen[f.ID] = f.FactsOf()
 	}
 	var confirmed []Finding
 	for _, f := range second.found {
-		if keepOpen(f.Region, f.subject()); seen[f.ID] == f.facts() {
+		if keepOpen(f.Region, f.subjectOf()); seen[f.ID] == f.FactsOf() {
 			confirmed = append(confirmed, f)
 		}
 	}
@@ -121,16 +123,16 @@ func (r *Reconciler) compareState(ctx context.Context, rep *Report, name string,
 	second.invariants(ctx, regions)
 }
 
-// subject is the key of a finding in looked.faulty.
-func (f *Finding) subject() string { return cmp.Or(f.Account, fmt.Sprint("\x00", f.Slot, f.Gid)) }
+// subjectOf is the key of a finding in looked.faulty.
+func (f *Finding) subjectOf() string { return cmp.Or(f.Account, fmt.Sprint("\x00", f.Slot, f.Gid)) }
 
 // waiting lists the accounts that both scans left undecided for a reason that the operator needs to know.
 func (s *stateScan) waiting(earlier *stateScan) []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(s.undecided)), func(id string) bool { return s.undecided[id] == "" || earlier.undecided[id] == "" })
 }
 
-func (r *Reconciler) scanState(ctx context.Context, rep *Report, name string, regions []string, since int64) (*stateScan, error) {
-	s := &stateScan{Reconciler: r, rep: rep, name: name, since: since, audits: map[string]*audit{}, reported: map[[2]string]bool{}, undecided: map[string]string{}}
+func (r *Scanner) scanState(ctx context.Context, rep *ScanReport, name string, regions []string, since int64) (*stateScan, error) {
+	s := &stateScan{Scanner: r, rep: rep, name: name, since: since, audits: map[string]*audit{}, reported: map[[2]string]bool{}, undecided: map[string]string{}}
 	for _, f := range rep.Findings {
 		for _, key := range []string{f.Account, f.Gid + ":" + f.Branch} {
 			if f.Participant == name && f.Class != Unreplicated { // That one has no repair, and a ledger's transfer can be copied.
@@ -160,9 +162,9 @@ func (r *Reconciler) scanState(ctx context.Context, rep *Report, name string, re
 // readAll fetches every region's audit. checked lists the regions whose ledgers this scan has checked.
 func (s *stateScan) readAll(ctx context.Context, checked []string) error {
 	scans, errs := make([]stateScan, len(s.Regions)), make([]error, len(s.Regions))
-	s.perRegion(s.rep, func(_ *Reconciler, rep *Report, region string) {
+	s.perRegion(s.rep, func(_ *Scanner, rep *ScanReport, region string) {
 		i := slices.Index(s.Regions, region)
-		scans[i] = stateScan{Reconciler: s.Reconciler, rep: rep, name: s.name, since: s.since, audits: map[string]*audit{}}
+		scans[i] = stateScan{Scanner: s.Scanner, rep: rep, name: s.name, since: s.since, audits: map[string]*audit{}}
 		errs[i] = scans[i].read(ctx, region, slices.Contains(checked, region))
 	})
 	for i := range scans {
@@ -173,19 +175,19 @@ func (s *stateScan) readAll(ctx context.Context, checked []string) error {
 
 // read fetches a region's audit. The region's own check reports it if the participant is unreachable.
 func (s *stateScan) read(ctx context.Context, region string, checked bool) error {
-	endpoint := s.participants(region)[s.name]
+	endpoint := s.Participants(region)[s.name]
 	if endpoint == "" {
 		return nil
 	}
-	if (!checked || s.looked.faulty[place{region, s.name}] == nil) && !s.answers(ctx, &Report{}, region, s.name, endpoint) {
-		s.rep.partial("participant %s in %s: it does not answer, so other regions were not compared with it", s.name, region)
+	if (!checked || s.looked.faulty[messages.Place{Region: region, Participant: s.name}] == nil) && !s.answers(ctx, &ScanReport{}, region, s.name, endpoint) {
+		s.rep.NotePartial("participant %s in %s: it does not answer, so other regions were not compared with it", s.name, region)
 		return nil
 	}
 	a := &audit{}
 	status, err := s.ask(ctx, region, "", a)
 	switch {
 	case status == http.StatusNotFound, status == http.StatusBadRequest, status == http.StatusOK && err == nil && a.Fences == nil && a.Ledger.Accounts == nil:
-		s.rep.partial("participant %s in %s: it does not serve "+protocol.Audit+", so its fence rows and ledger accounts were not compared with other regions", s.name, region)
+		s.rep.NotePartial("participant %s in %s: it does not serve "+protocol.Audit+", so its fence rows and ledger accounts were not compared with other regions", s.name, region)
 	case err != nil:
 		return err
 	default:
@@ -196,11 +198,11 @@ func (s *stateScan) read(ctx context.Context, region string, checked bool) error
 }
 
 func (s *stateScan) ask(ctx context.Context, region, query string, into any) (int, error) {
-	address := fmt.Sprintf("%s"+protocol.Audit+"?since=%d%s", s.participants(region)[s.name], s.since, query)
+	address := fmt.Sprintf("%s"+protocol.Audit+"?since=%d%s", s.Participants(region)[s.name], s.since, query)
 	if covers := s.looked.scopes[s.name]; covers.incremental() {
 		address += fmt.Sprintf("&changed_since=%d", covers.changedSince)
 	}
-	raw, status, err := s.call(ctx, s.rep, http.MethodGet, address, nil, nil)
+	raw, status, err := s.Call(ctx, s.rep, http.MethodGet, address, nil, nil)
 	if err == nil && (query != "" || bytes.HasPrefix(raw, []byte("{"))) { // Some participants answer every path with 200.
 		err = json.Unmarshal(raw, into)
 	}
@@ -213,7 +215,7 @@ func (s *stateScan) report(region, account, format string, args ...any) *Finding
 	return &s.found[len(s.found)-1]
 }
 
-func (rep *Report) partial(format string, args ...any) {
+func (rep *ScanReport) NotePartial(format string, args ...any) {
 	if text := fmt.Sprintf(format, args...); !slices.Contains(rep.Partial, text) {
 		rep.Partial = append(rep.Partial, text)
 	}

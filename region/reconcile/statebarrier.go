@@ -3,13 +3,12 @@ package reconcile
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
-	"net/http"
+	"net/url"
 	"slices"
 	"time"
 
-	"github.com/lockstep-tx/lockstep/region/protocol"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/messages"
 	"github.com/lockstep-tx/lockstep/region/rowdiff"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
@@ -102,13 +101,13 @@ func (s *stateScan) fences(ctx context.Context, region string) error {
 		}
 		f := s.report(region, "", "the fence of slot %d in %s has %v; expected %v", n, region, row, want)
 		f.Slot = n
-		f.compare("lockstep_fence", row.columns(), want.columns(), "the arbiter")
+		f.SetComparison("lockstep_fence", row.columns(), want.columns(), "the arbiter")
 		if row.Epoch == 0 && want.Replica && owner.Region == region { // That row alone would leave the accounts unusable.
 			// A second adoption would replay the handover's snapshot over newer balances.
 			f.Text += fmt.Sprintf("; if the slot's handover had completed, do not adopt it again: insert its row with epoch and home_epoch %d and copied false. "+
 				"Otherwise insert the expected row and restart the region's coordinators", owner.Epoch)
 		} else if want.Epoch >= row.Epoch && want.Floor == row.Floor { // Lowering either could admit a stale call.
-			f.proposes("rewrite the fence row from the arbiter's record", map[string]any{"do": "fence", "was": row, "want": want})
+			f.Propose("rewrite the fence row from the arbiter's record", map[string]any{"do": "fence", "was": row, "want": want})
 		}
 	}
 	return nil
@@ -116,14 +115,14 @@ func (s *stateScan) fences(ctx context.Context, region string) error {
 
 func (s *stateScan) barrierRows(ctx context.Context, region string) error {
 	a := s.audits[region]
-	report := func(k branchKey, account, problem string, found ...rowdiff.Difference) *Finding {
+	report := func(k messages.BranchKey, account, problem string, found ...rowdiff.Difference) *Finding {
 		if s.reported[[2]string{region, k.Gid + ":" + k.Branch}] {
 			s.explained = append(s.explained, Finding{Region: region, Account: account, Gid: k.Gid, Slot: slot.Of(k.Gid)})
 			return &Finding{}
 		}
 		f := s.report(region, account, "branch %s of %s in %s %s", k.Branch, k.Gid, region, problem)
 		f.Gid, f.Branch, f.Slot = k.Gid, k.Branch, slot.Of(k.Gid)
-		f.differs(found...)
+		f.SetDifferences(found...)
 		return f
 	}
 	for i, k := range a.Malformed {
@@ -146,7 +145,7 @@ func (s *stateScan) barrierRows(ctx context.Context, region string) error {
 	if len(gids) == 0 {
 		return nil
 	}
-	known, err := s.known(ctx, s.rep, gids, "")
+	known, err := s.Known(ctx, s.rep, gids, "")
 	if err != nil {
 		return err
 	}
@@ -156,10 +155,10 @@ func (s *stateScan) barrierRows(ctx context.Context, region string) error {
 		}
 	}
 	for _, hold := range a.Untracked {
-		if known[hold.Gid] == knownOpen {
-			report(branchKey{Gid: hold.Gid, Branch: hold.Branch}, hold.Account, "has a hold without the barrier rows that a cancel or a handover needs",
+		if known[hold.Gid] == messages.KnownOpen {
+			report(messages.BranchKey{Gid: hold.Gid, Branch: hold.Branch}, hold.Account, "has a hold without the barrier rows that a cancel or a handover needs",
 				rowdiff.Of("barrier (try row) and lockstep_touched", "missing or altered", "both rows of the hold")).
-				proposes("restore the hold's barrier rows", map[string]string{"do": "track", "gid": hold.Gid, "branch": hold.Branch, "account": hold.Account})
+				Propose("restore the hold's barrier rows", map[string]string{"do": "track", "gid": hold.Gid, "branch": hold.Branch, "account": hold.Account})
 		}
 	}
 	return nil
@@ -167,17 +166,12 @@ func (s *stateScan) barrierRows(ctx context.Context, region string) error {
 
 // barrierRowsAreRight rechecks a finding about a branch's barrier rows, and is true for other findings. An audit lists a branch
 // with a single row only while that row is recent, so its absence there proves nothing. If the rows cannot be read, the finding stays open.
-func (r *Reconciler) barrierRowsAreRight(ctx context.Context, f *Finding) bool {
+func (r *Scanner) barrierRowsAreRight(ctx context.Context, f *Finding) bool {
 	if f.Class != AmountAltered || f.Branch == "" || f.Account != "" {
 		return true
 	}
-	question, err := json.Marshal([]branchKey{{f.Gid, f.Branch}})
+	got, err := r.InspectAt(ctx, nil, messages.Place{Region: f.Region, Participant: f.Participant}, []messages.BranchKey{{Gid: f.Gid, Branch: f.Branch}})
 	if err != nil {
-		return false
-	}
-	var got []inspected
-	raw, _, err := r.call(ctx, &Report{}, http.MethodPost, r.participants(f.Region)[f.Participant]+protocol.Inspect, question, nil)
-	if err != nil || json.Unmarshal(raw, &got) != nil || len(got) != 1 {
 		return false
 	}
 	switch ops := got[0].Ops; {
@@ -186,7 +180,7 @@ func (r *Reconciler) barrierRowsAreRight(ctx context.Context, f *Finding) bool {
 	case ops["cancel"] != "", ops["try"] == "cancel":
 		return false
 	}
-	known, err := r.known(ctx, &Report{}, []string{f.Gid}, "")
+	known, err := r.Known(ctx, &ScanReport{}, []string{f.Gid}, "")
 	return err == nil && known[f.Gid] != ""
 }
 
@@ -196,9 +190,9 @@ func (s *stateScan) nameAccount(ctx context.Context, f *Finding) {
 	f.Facts = f.Text
 	var row RowAnswer
 	var tx *Finished
-	err := s.get(ctx, s.rep, f.Region, "/v1/drift/row?gid="+escape(f.Gid), &row)
+	err := s.Get(ctx, s.rep, f.Region, "/v1/drift/row?gid="+url.QueryEscape(f.Gid), &row)
 	if err == nil && row.Row != nil && row.Row.Finish.Seq > 0 {
-		tx, err = s.finishedAt(ctx, f.Region, f.Gid, row.Row.FinishedAt)
+		tx, err = s.FinishedAt(ctx, f.Region, f.Gid, row.Row.FinishedAt)
 	}
 	if err != nil {
 		f.Text += fmt.Sprintf("; its account could not be read from the journal: %.200s", err)

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/region/arbiter/arbitertest"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/drifttest"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/messages"
 )
 
 // mockParticipant serves answer's JSON, or an empty list. The answer for "holds" is the first page of open holds.
@@ -33,7 +35,7 @@ func mockParticipant(t *testing.T, answer func(route string) string) string {
 
 // knowingRegions gives a fixed answer to the question of which transactions a region knows.
 type knowingRegions struct {
-	*pair
+	*drifttest.Pair
 	answer string
 }
 
@@ -41,10 +43,10 @@ func (k knowingRegions) Post(ctx context.Context, region, path string, body []by
 	if strings.HasPrefix(path, "/v1/drift/known") {
 		return []byte(k.answer), nil
 	}
-	return k.pair.Post(ctx, region, path, body)
+	return k.Pair.Post(ctx, region, path, body)
 }
 
-var unknownHold = fmt.Sprintf(`[{"id":"unknown:01","gid":"unknown","branch":"01","account":"ann","amount":5,"currency":"CNY","tried":true,"since":%d}]`, base)
+var unknownHold = fmt.Sprintf(`[{"id":"unknown:01","gid":"unknown","branch":"01","account":"ann","amount":5,"currency":"CNY","tried":true,"since":%d}]`, drifttest.Base)
 
 func TestAFindingAboutBarrierRowsIsClosedOnlyWhenTheyAreRight(t *testing.T) {
 	const (
@@ -52,7 +54,7 @@ func TestAFindingAboutBarrierRowsIsClosedOnlyWhenTheyAreRight(t *testing.T) {
 		malformed  = `{"fences":[],"malformed":[{"gid":"unknown","branch":"01"}]}`
 		clean      = `{"fences":[]}`
 	)
-	known := fmt.Sprintf(`{"unknown":%q}`, knownOpen)
+	known := fmt.Sprintf(`{"unknown":%q}`, messages.KnownOpen)
 	rows := func(ops string) string { return `[{"gid":"unknown","branch":"01","ops":{` + ops + `}}]` }
 	for name, c := range map[string]struct {
 		found  string
@@ -74,15 +76,15 @@ func TestAFindingAboutBarrierRowsIsClosedOnlyWhenTheyAreRight(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			a, _ := arbitertest.Start(t)
 			answers := map[string]string{"audit": c.found}
-			p := newPair(t, 1, 0)
-			r := p.reconciler()
+			p := drifttest.NewPair(t, 1, 0)
+			r := newScanner(p)
 			r.Ask, r.Moving = strangers{p}, time.Millisecond
-			r.Table = ledgerAt(mockParticipant(t, func(route string) string { return answers[route] }))
-			rep, err := r.Detect(t.Context(), base, base+1_000_000)
+			r.Table = drifttest.LedgerAt(mockParticipant(t, func(route string) string { return answers[route] }))
+			rep, err := r.Detect(t.Context(), drifttest.Base, drifttest.Base+1_000_000)
 			if err != nil {
 				t.Fatal(err)
 			}
-			if saved, err := Save(t.Context(), a, rep.Findings, time.UnixMilli(base)); err != nil || len(saved) != 1 || saved[0].Class != AmountAltered {
+			if saved, err := Save(t.Context(), a, rep.Findings, time.UnixMilli(drifttest.Base)); err != nil || len(saved) != 1 || saved[0].Class != AmountAltered {
 				t.Fatalf("found %+v, %v; want one %s", saved, err, AmountAltered)
 			}
 			answers, r.Ask = c.later, knowingRegions{p, cmp.Or(c.later["known"], "{}")}

@@ -12,6 +12,8 @@ import (
 
 	"github.com/lockstep-tx/lockstep/region/history"
 	"github.com/lockstep-tx/lockstep/region/protocol"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/messages"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/remote"
 	"github.com/lockstep-tx/lockstep/region/rowdiff"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
@@ -34,23 +36,23 @@ func (s *stateScan) blocks(ctx context.Context, region string) error {
 	for _, block := range s.audits[region].Blocks {
 		blocked = append(blocked, block.Account)
 	}
-	digests := s.newAccountScan(&Report{}, s.name).read(ctx, blocked, false, nil) // A region that does not answer leaves the finding without a repair.
+	digests := s.newAccountScan(&ScanReport{}, s.name).read(ctx, blocked, false, nil) // A region that does not answer leaves the finding without a repair.
 	for _, block := range s.audits[region].Blocks {
 		id := block.Account
 		repaired := block.Gid == "" && !s.reported[[2]string{"", id}]
 		for _, peer := range s.Regions {
 			if local, other := s.account(region, id), s.account(peer, id); local != nil && other != nil {
 				repaired = repaired && !other.Unsound && other.Problem == "" && other.Definition == local.Definition && other.Balance == local.Balance
-			} else if s.participants(peer)[s.name] != "" {
+			} else if s.Participants(peer)[s.name] != "" {
 				local, other := digests[region][id], digests[peer][id]
 				repaired = repaired && local.trusted() && other.trusted() && local.Settled == other.Settled && other.Want == ""
 			}
 		}
 		f := s.report(region, id, "account %s is blocked in %s until its other findings are repaired: %s", id, region, block.Cause)
-		f.differs(rowdiff.Of("lockstep_blocked (row)", rowdiff.Present, rowdiff.Missing))
+		f.SetDifferences(rowdiff.Of("lockstep_blocked (row)", rowdiff.Present, rowdiff.Missing))
 		if f.Gid = cmp.Or(block.Gid, "adoption"); repaired {
 			f.Text = f.equalButBlocked(block.Cause)
-			f.proposes("complete the adoption and unblock the account", accountRepair{Do: "unblock", Account: id})
+			f.Propose("complete the adoption and unblock the account", accountRepair{Do: "unblock", Account: id})
 		}
 	}
 	return nil
@@ -76,7 +78,7 @@ func (s *stateScan) awaitRepairs(ctx context.Context, regions []string, pause ti
 		latest := s.audits[region]
 		for n := 0; n < repairRereads && s.expectsRepair(region, latest); n++ {
 			s.rep.waited += pause << n
-			if err := sleep(ctx, pause<<n); err != nil {
+			if err := remote.Sleep(ctx, pause<<n); err != nil {
 				return err
 			}
 			latest = &audit{}
@@ -102,7 +104,7 @@ func (s *stateScan) expectsRepair(region string, a *audit) bool {
 }
 
 // restoreReleasedHolds gives a ledger the holds of the slot's last release again, because a refused adoption may have skipped some.
-func (r *Reconciler) restoreReleasedHolds(ctx context.Context, f *Finding) error {
+func (r *Repairer) restoreReleasedHolds(ctx context.Context, f *Finding) error {
 	type release struct {
 		Epoch slot.Epoch
 		Data  json.RawMessage
@@ -113,11 +115,11 @@ func (r *Reconciler) restoreReleasedHolds(ctx context.Context, f *Finding) error
 	}
 	var last release
 	for _, region := range r.Regions {
-		endpoint := r.participants(region)[f.Participant]
+		endpoint := r.Participants(region)[f.Participant]
 		if endpoint == "" {
 			continue
 		}
-		raw, status, err := r.call(ctx, nil, http.MethodGet, fmt.Sprintf("%s"+protocol.Released+"?slot=%d&epoch=%d&last=true", endpoint, f.Slot, owner.Epoch), nil, nil)
+		raw, status, err := r.Call(ctx, nil, http.MethodGet, fmt.Sprintf("%s"+protocol.Released+"?slot=%d&epoch=%d&last=true", endpoint, f.Slot, owner.Epoch), nil, nil)
 		var found release
 		if err == nil {
 			err = json.Unmarshal(raw, &found)
@@ -135,9 +137,9 @@ func (r *Reconciler) restoreReleasedHolds(ctx context.Context, f *Finding) error
 			return fmt.Errorf("the release of slot %d: %w", f.Slot, err)
 		}
 	}
-	for holds := range slices.Chunk(source.Holds, inspectAtOnce) {
+	for holds := range slices.Chunk(source.Holds, messages.InspectAtOnce) {
 		order := *f
-		order.proposes("", map[string]any{"do": "holds", "account": f.Account, "source": map[string]any{"holds": holds}})
+		order.Propose("", map[string]any{"do": "holds", "account": f.Account, "source": map[string]any{"holds": holds}})
 		if _, err := r.atParticipant(ctx, &order, protocol.Mend); err != nil {
 			return err
 		}

@@ -32,8 +32,8 @@ func releaseRow(n int, epoch int64) string { return fmt.Sprintf("release %d/%d",
 func (s *stateScan) reportFault(region string, fault rowdiff.Fault) {
 	f := s.report(region, "", "%s in %s: %s", fault.Row, region, fault.Problem)
 	f.Gid, f.Slot = fault.Row, min(max(fault.Slot, 0), slot.Count-1)
-	if f.differs(fault.Differences...); fault.Repair != "" {
-		f.proposes("write the row again", map[string]string{"do": fault.Repair})
+	if f.SetDifferences(fault.Differences...); fault.Repair != "" {
+		f.Propose("write the row again", map[string]string{"do": fault.Repair})
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/lockstep-tx/lockstep/region/protocol"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/messages"
 )
 
 // noteUnknownHolds keeps a watch from reporting a hold of an unknown transaction again for its barrier rows or its transfer.
@@ -18,20 +19,20 @@ func (s *stateScan) noteUnknownHolds(ctx context.Context, region string) error {
 	suspects := slices.Concat(a.Unassigned, a.Malformed)
 	for _, t := range a.Ledger.Damaged {
 		if i := strings.LastIndexByte(t.ID, ':'); i > 0 {
-			suspects = append(suspects, branchKey{t.ID[:i], t.ID[i+1:]})
+			suspects = append(suspects, messages.BranchKey{Gid: t.ID[:i], Branch: t.ID[i+1:]})
 		}
 	}
-	for part := range slices.Chunk(suspects, inspectAtOnce) {
+	for part := range slices.Chunk(suspects, messages.InspectAtOnce) {
 		var gids []string
 		for _, k := range part {
 			gids = append(gids, k.Gid)
 		}
-		known, err := s.known(ctx, s.rep, gids, "")
+		known, err := s.Known(ctx, s.rep, gids, "")
 		if err != nil {
 			return err
 		}
-		unknown := slices.DeleteFunc(part, func(k branchKey) bool { return known[k.Gid] != "" })
-		found, err := s.inspectAt(ctx, s.rep, place{region, s.name}, unknown)
+		unknown := slices.DeleteFunc(part, func(k messages.BranchKey) bool { return known[k.Gid] != "" })
+		found, err := s.InspectAt(ctx, s.rep, messages.Place{Region: region, Participant: s.name}, unknown)
 		if err != nil {
 			return err
 		}

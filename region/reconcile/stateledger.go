@@ -5,9 +5,11 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"net/url"
 	"slices"
 	"strings"
 
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/messages"
 	"github.com/lockstep-tx/lockstep/region/rowdiff"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
@@ -97,7 +99,7 @@ func (s *stateScan) accounts(ctx context.Context, region string) error {
 	for id, problem := range s.audits[region].Ledger.Other {
 		f := s.report(region, id, "%s in %s: %s", id, region, problem)
 		f.Gid = "auxiliary"
-		f.differs(rowdiff.Of("row", problem, "intact"))
+		f.SetDifferences(rowdiff.Of("row", problem, "intact"))
 	}
 	return nil
 }
@@ -107,17 +109,17 @@ func (s *stateScan) sameDefinition(region, from, id string, pending bool) bool {
 	local, source := s.account(region, id), s.account(from, id)
 	report := func(problem string) *Finding {
 		f := s.report(region, id, "account %s in %s: %s", id, region, problem)
-		f.differs(local.differences(source)...)
+		f.SetDifferences(local.differences(source)...)
 		return f
 	}
 	importing := func(problem string) {
 		if f := report(problem); from != region && source.defined() {
-			f.proposes("rebuild the account from its definition in "+from, accountRepair{Do: "import", Account: id, From: from})
+			f.Propose("rebuild the account from its definition in "+from, accountRepair{Do: "import", Account: id, From: from})
 		}
 	}
 	switch {
 	case local != nil && local.Problem != "" && local.Rewritable:
-		report(local.Problem).proposes("rewrite the account from its definition and entries", accountRepair{Do: "row", Account: id})
+		report(local.Problem).Propose("rewrite the account from its definition and entries", accountRepair{Do: "row", Account: id})
 	case local != nil && local.Problem != "":
 		if source.defined() || !local.Unsound || !s.reported[[2]string{region, id}] {
 			importing(local.Problem)
@@ -172,8 +174,8 @@ func (all accountPostings) dropRepaired() {
 // postings explains why an account's balance differs between two regions. Recent branches are compared with the journal instead.
 func (s *stateScan) postings(ctx context.Context, region, from, account string) error {
 	var local, source accountPostings
-	_, localErr := s.ask(ctx, region, "&account="+escape(account), &local)
-	if _, err := s.ask(ctx, from, "&account="+escape(account), &source); err != nil || localErr != nil {
+	_, localErr := s.ask(ctx, region, "&account="+url.QueryEscape(account), &local)
+	if _, err := s.ask(ctx, from, "&account="+url.QueryEscape(account), &source); err != nil || localErr != nil {
 		return errors.Join(err, localErr)
 	}
 	local.dropRepaired()
@@ -195,7 +197,7 @@ func (s *stateScan) postings(ctx context.Context, region, from, account string) 
 		return nil // For example, a posting and its reversal exist in one region only.
 	}
 	for _, id := range differing {
-		k := branchKey{Gid: cmp.Or(local[id].Gid, source[id].Gid), Branch: cmp.Or(local[id].Branch, source[id].Branch)}
+		k := messages.BranchKey{Gid: cmp.Or(local[id].Gid, source[id].Gid), Branch: cmp.Or(local[id].Branch, source[id].Branch)}
 		explained, valid, err := s.byJournal(ctx, id, k, region, from)
 		if err != nil {
 			return err
@@ -204,9 +206,9 @@ func (s *stateScan) postings(ctx context.Context, region, from, account string) 
 			continue
 		}
 		f := s.report(region, account, "transfer %s changes account %s by %+d minor units in %s and by %+d in %s", id, account, local[id].Net, region, source[id].Net, from)
-		f.differs(rowdiff.Of("amount of transfer "+id, local[id].Net, source[id].Net))
+		f.SetDifferences(rowdiff.Of("amount of transfer "+id, local[id].Net, source[id].Net))
 		if f.Gid = id; valid && source[id].Net != 0 {
-			f.proposes("copy the transfer from "+from, accountRepair{Do: "import", Account: account, Transfer: id, From: from})
+			f.Propose("copy the transfer from "+from, accountRepair{Do: "import", Account: account, Transfer: id, From: from})
 		}
 	}
 	return nil
@@ -214,14 +216,14 @@ func (s *stateScan) postings(ctx context.Context, region, from, account string) 
 
 // byJournal reports the regions in which a transfer's branch differs from its decision, which outranks the home.
 // valid means that nothing contradicts the transfer, so that it may be copied.
-func (s *stateScan) byJournal(ctx context.Context, id string, k branchKey, regions ...string) (explained, valid bool, err error) {
+func (s *stateScan) byJournal(ctx context.Context, id string, k messages.BranchKey, regions ...string) (explained, valid bool, err error) {
 	if k.Gid == "" {
 		return false, true, nil
 	}
 	valid = id == k.Gid+":"+k.Branch
 	for _, region := range regions {
-		var row RowAnswer
-		if err := s.get(ctx, s.rep, region, "/v1/drift/row?gid="+escape(k.Gid), &row); err != nil {
+		row, err := s.Row(ctx, s.rep, region, k.Gid)
+		if err != nil {
 			return false, false, err
 		}
 		if row.Row == nil {
@@ -244,16 +246,16 @@ func (s *stateScan) inFlight(ctx context.Context, gid string, regions ...string)
 	if gid == "" {
 		return false, nil
 	}
-	known, err := s.known(ctx, s.rep, []string{gid}, "")
-	if err != nil || known[gid] != knownFinished {
+	known, err := s.Known(ctx, s.rep, []string{gid}, "")
+	if err != nil || known[gid] != messages.KnownFinished {
 		return known[gid] != "", err
 	}
 	for _, region := range regions {
-		var row RowAnswer
-		if err := s.get(ctx, s.rep, region, "/v1/drift/row?gid="+escape(gid), &row); err != nil || row.Row == nil || row.Row.Finish.Seq == 0 {
+		row, err := s.Row(ctx, s.rep, region, gid)
+		if err != nil || row.Row == nil || row.Row.Finish.Seq == 0 {
 			return true, err
 		}
-		if tx, err := s.finishedAt(ctx, region, gid, row.Row.FinishedAt); err != nil || tx != nil && !tx.Applied {
+		if tx, err := s.FinishedAt(ctx, region, gid, row.Row.FinishedAt); err != nil || tx != nil && !tx.Applied {
 			return true, err
 		}
 	}
@@ -268,7 +270,7 @@ func (s *stateScan) transfers(ctx context.Context, region string) error {
 		for _, peer := range s.Regions {
 			if peer != region && s.audits[peer] != nil && intact.Movement == "" {
 				from = peer
-				if _, err := s.ask(ctx, peer, "&transfer="+escape(t.ID), &intact); err != nil {
+				if _, err := s.ask(ctx, peer, "&transfer="+url.QueryEscape(t.ID), &intact); err != nil {
 					return err
 				}
 			}
@@ -281,11 +283,11 @@ func (s *stateScan) transfers(ctx context.Context, region string) error {
 			continue
 		}
 		f := s.report(region, t.Account, "transfer %s in %s is damaged: %s", t.ID, region, t.Problem)
-		if f.differs(rowdiff.Of("transfer", t.Problem, "intact")); repairable && t.Movement != intact.Movement {
-			f.differs(rowdiff.JSON("transfer", t.Movement, intact.Movement)...)
+		if f.SetDifferences(rowdiff.Of("transfer", t.Problem, "intact")); repairable && t.Movement != intact.Movement {
+			f.SetDifferences(rowdiff.JSON("transfer", t.Movement, intact.Movement)...)
 		}
 		if f.Gid = t.ID; repairable {
-			f.proposes("copy the transfer from "+from, accountRepair{Do: "import", Account: t.Account, Transfer: t.ID, From: from})
+			f.Propose("copy the transfer from "+from, accountRepair{Do: "import", Account: t.Account, Transfer: t.ID, From: from})
 		}
 	}
 	return nil

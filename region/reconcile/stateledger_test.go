@@ -21,7 +21,7 @@ func TestARepairedDuplicateIsNotADifference(t *testing.T) {
 }
 
 func TestAMirroredBlockDoesNotMakeARefusedHomeTheSource(t *testing.T) {
-	s := &stateScan{Reconciler: &Reconciler{}, audits: map[string]*audit{}}
+	s := &stateScan{Scanner: &Scanner{}, audits: map[string]*audit{}}
 	s.Regions, s.Owners = []string{"east", "west"}, &slot.Map{}
 	s.Owners[slot.Of("ann")].Region = "west"
 	for region, cause := range map[string]string{"east": history.HomeWasBlocked, "west": history.AdoptionRefused + "it differs"} {

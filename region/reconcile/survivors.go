@@ -8,14 +8,14 @@ import "slices"
 // The watch reports only differences from records that the survivors have. It closes no finding, and reads no old data but balances.
 
 // withoutFailoverEffects returns the findings that a watch of the survivors reports.
-func (w *Watch) withoutFailoverEffects(found []Finding) []Finding {
+func (w *Scheduler) withoutFailoverEffects(found []Finding) []Finding {
 	return slices.DeleteFunc(found, func(f Finding) bool {
 		switch {
 		case f.Participant == "": // The survivors may have received different parts of the failed region's last events.
-			return f.at < w.From || !slices.Contains([]Class{RecordAltered, StatusFlipped, Overwritten, EventMissing}, f.Class)
+			return f.Scan.At < w.From || !slices.Contains([]Class{RecordAltered, StatusFlipped, Overwritten, EventMissing}, f.Class)
 		case f.Gid == "":
 			return f.Class != AmountAltered || f.Account == ""
 		}
-		return f.at == 0 || f.ofHold() // Only a branch of a finished transaction has a time.
+		return f.Scan.At == 0 || f.ofHold() // Only a branch of a finished transaction has a time.
 	})
 }

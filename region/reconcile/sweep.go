@@ -5,6 +5,8 @@ import (
 	"errors"
 	"net/http"
 	"time"
+
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/messages"
 )
 
 // This file finds idle balances that were altered by SQL. Each database compares its own rows with its own records, page by page,
@@ -48,47 +50,46 @@ type sweepState struct {
 
 // screenedPage mirrors the type in participants/replicated. An older release answers with a page of all ids, without Screened.
 type screenedPage struct {
-	idPage
+	messages.IDPage
 	Screened *int
 }
 
-func (at place) key() string { return at.region + "/" + at.participant }
-
 // sweeps returns the progress for a checkpoint.
-func (w *Watch) sweeps() map[string]Sweep {
+func (w *Scheduler) sweeps() map[string]Sweep {
 	if w.recent.sweeps == nil {
 		return w.at.Sweeps
 	}
 	all := map[string]Sweep{}
-	for _, at := range w.Rec.places() {
+	for _, at := range w.Scanner.Places() {
 		if s := w.recent.sweeps[at]; s != nil && s.Began != 0 {
-			all[at.key()] = s.Sweep
+			all[at.Key()] = s.Sweep
 		}
 	}
 	return all
 }
 
 // sweep checks the pages that are due, and returns how long to rest.
-func (w *Watch) sweep(ctx context.Context) time.Duration {
+func (w *Scheduler) sweep(ctx context.Context) time.Duration {
 	if w.Interval == 0 {
 		return 0
 	}
 	if w.recent.sweeps == nil {
-		w.recent.sweeps = map[place]*sweepState{}
+		w.recent.sweeps = map[messages.Place]*sweepState{}
 	}
 	var rest time.Duration
-	all, stepped := &Report{Behind: true, Whole: true}, false
+	all, stepped := &ScanReport{Behind: true, Whole: true}, false
 	began := time.Now()
-	for _, at := range w.Rec.places() {
+	for _, at := range w.Scanner.Places() {
 		s := w.recent.sweeps[at]
 		if s == nil {
-			s = &sweepState{Sweep: w.at.Sweeps[at.key()]}
+			s = &sweepState{Sweep: w.at.Sweeps[at.Key()]}
 			w.recent.sweeps[at] = s
 		}
 		if begun := time.Now(); !begun.Before(s.nextPage) {
-			rep := &Report{horizon: w.at.To, Behind: true, Whole: true, pacer: w.windowPacer()}
+			rep := newReport(w.at.To, w.windowPacer())
+			rep.Behind, rep.Whole = true, true
 			next := w.sweepPages(ctx, rep, at, *s)
-			if rep.distinct(); len(rep.Findings) == 0 || w.keep(ctx, w.Rec, rep, begun) {
+			if rep.distinct(); len(rep.Findings) == 0 || w.keep(ctx, w.Scanner, rep, begun) {
 				*s = next
 			}
 			s.skipped = rep.Skipped
@@ -108,27 +109,21 @@ func (w *Watch) sweep(ctx context.Context) time.Duration {
 }
 
 // sweepPages returns the state after the pages that are due. A page that fails is reported and repeated.
-func (w *Watch) sweepPages(ctx context.Context, rep *Report, at place, s sweepState) sweepState {
-	r, now := *w.Rec, time.Now()
-	r.looked = newLooked(w.at.To)
+func (w *Scheduler) sweepPages(ctx context.Context, rep *ScanReport, at messages.Place, s sweepState) sweepState {
+	r, now := w.Scanner.fork(w.at.To), time.Now()
 	period := min(sweepPeriod, w.booksInterval())
-	source := &accountSource{region: at.region, endpoint: r.participants(at.region)[at.participant]}
 	if s.Cursor == "" || now.Sub(s.nextPage) > sweepBacklog {
 		s.nextPage = now
 	}
 	for !s.nextPage.After(now) {
-		var page screenedPage
-		err := r.askSource(ctx, rep, source, map[string]any{"cursor": s.Cursor, "screen": true}, &page)
+		page, err := r.screen(ctx, rep, at, s.Cursor)
 		switch {
 		case errors.Is(err, errBadRequest) && s.Cursor != "": // The cursor may be another release's.
 			return sweepState{Sweep: Sweep{Began: s.Began, Covered: s.Covered, TookMillis: s.TookMillis}, nextPage: now.Add(period)}
 		case errors.Is(err, errNoPages), err == nil && page.Screened == nil:
 			return sweepState{nextPage: now.Add(passRest)}
-		case err == nil && len(page.IDs) > 0:
-			r.pagedScan(ctx, rep, at.participant).comparePage(ctx, page.IDs, nil, true)
-		}
-		if err != nil {
-			rep.skip("balances of %s in %s: %v", at.participant, at.region, err)
+		case err != nil:
+			rep.skip("balances of %s in %s: %v", at.Participant, at.Region, err)
 			s.nextPage = now.Add(w.retryAfter())
 			return s
 		}
@@ -151,4 +146,14 @@ func (w *Watch) sweepPages(ctx context.Context, rep *Report, at place, s sweepSt
 // hasNoPages reports whether the status of POST /lockstep/check is that of a ledger or of an older release.
 func hasNoPages(status int) bool {
 	return status == http.StatusNotFound || status == http.StatusMethodNotAllowed
+}
+
+// screen has a database check one page of its balances, and compares the accounts that differ across the regions.
+func (r *Scanner) screen(ctx context.Context, rep *ScanReport, at messages.Place, cursor string) (page screenedPage, err error) {
+	source := &accountSource{region: at.Region, endpoint: r.Participants(at.Region)[at.Participant]}
+	err = r.askSource(ctx, rep, source, map[string]any{"cursor": cursor, "screen": true}, &page)
+	if err == nil && page.Screened != nil && len(page.IDs) > 0 {
+		r.pagedScan(ctx, rep, at.Participant).comparePage(ctx, page.IDs, nil, true)
+	}
+	return page, err
 }

@@ -5,8 +5,10 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"net/url"
 	"slices"
 
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/messages"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
@@ -15,7 +17,7 @@ import (
 // journal has the decision in each case, and that is the authority.
 
 // undriven names open holds of transactions that a journal knows as decided, and that no region drives or knows as ended.
-func (r *Reconciler) undriven(ctx context.Context, rep *Report, region, name string, page []openHold, known map[string]string) error {
+func (r *Scanner) undriven(ctx context.Context, rep *ScanReport, region, name string, page []openHold, known map[string]string) error {
 	for i := range page {
 		h := &page[i]
 		class, why := notDriven(known[h.Gid])
@@ -23,15 +25,15 @@ func (r *Reconciler) undriven(ctx context.Context, rep *Report, region, name str
 		if class == "" || !slices.Contains(r.Regions, owner) {
 			continue // one that is left out is lost: whoever takes its slots drives what it had decided
 		}
-		var row RowAnswer
-		if err := r.get(ctx, rep, owner, "/v1/drift/row?gid="+escape(h.Gid), &row); err != nil {
+		row, err := r.Row(ctx, rep, owner, h.Gid)
+		if err != nil {
 			return fmt.Errorf("the decision of %q in %s: %w", h.Gid, owner, err)
 		}
 		if row.Row != nil {
-			h.Decided = word(row.Row.Phase.Commit())
+			h.Decided = DecisionName(row.Row.Phase.Commit())
 		}
 		f := h.finding(class, region, name)
-		f.Text = fmt.Sprintf("hold %s %s, open since %d, is of a transaction that nobody drives: %s, and by the journal of %s its decision is %s", h.ID, h.posting, h.Since, why, owner, cmp.Or(h.Decided, "not known"))
+		f.Text = fmt.Sprintf("hold %s %s, open since %d, is of a transaction that nobody drives: %s, and by the journal of %s its decision is %s", h.ID, h.Effect, h.Since, why, owner, cmp.Or(h.Decided, "not known"))
 		if row.Row != nil && row.Sound {
 			f.Repair = putBack
 		}
@@ -46,37 +48,37 @@ const putBack = "put the record back from the decision in the journal, which its
 // notDriven says why a decided transaction is driven by nobody; no class where it is driven, or was never decided.
 func notDriven(known string) (class Class, why string) {
 	switch known {
-	case knownDecided:
+	case messages.KnownDecided:
 		return TxMissing, "no region's store has its record"
-	case knownUnreadable:
+	case messages.KnownUnreadable:
 		return StatusFlipped, "its record in the store cannot be read or contradicts it"
 	}
 	return "", ""
 }
 
 // driveOn has the region whose transaction it is put the record back from its journal and drive it: the same as an operator's retry.
-func (r *Reconciler) driveOn(ctx context.Context, f *Finding) (string, error) {
-	known, err := r.known(ctx, &Report{}, []string{f.Gid}, "")
+func (r *Repairer) driveOn(ctx context.Context, f *Finding) (string, error) {
+	known, err := r.Known(ctx, nil, []string{f.Gid}, "")
 	if err != nil {
 		return "", err
 	}
-	if what := known[f.Gid]; what == knownOpen || what == knownFinished {
+	if what := known[f.Gid]; what == messages.KnownOpen || what == messages.KnownFinished {
 		return "its transaction is " + what + " again", nil // by the repair of another hold of it
 	}
 	owner := r.Owners[f.Slot].Region
-	var row RowAnswer
-	if err := r.get(ctx, &Report{}, owner, "/v1/drift/row?gid="+escape(f.Gid), &row); err != nil {
+	row, err := r.Row(ctx, nil, owner, f.Gid)
+	if err != nil {
 		return "", err
 	}
 	if row.Row == nil || !row.Sound {
 		return "", fmt.Errorf("%w: %s has no decision of %q any more that its chain proves", ErrRefused, owner, f.Gid)
 	}
-	_, err = r.Ask.Post(ctx, owner, "/v1/transaction/retry?gid="+escape(f.Gid), nil)
+	_, err = r.Post(ctx, owner, "/v1/transaction/retry?gid="+url.QueryEscape(f.Gid), nil)
 	return "driven on from its decision in " + owner, err
 }
 
 // branchesFound are a participant's branches that this run has findings of, by gid and branch.
-func (rep *Report) branchesFound(region, participant string) map[[2]string]bool {
+func (rep *ScanReport) branchesFound(region, participant string) map[[2]string]bool {
 	found := map[[2]string]bool{}
 	for i := range rep.Findings {
 		if f := &rep.Findings[i]; f.Region == region && f.Participant == participant {
@@ -88,15 +90,15 @@ func (rep *Report) branchesFound(region, participant string) map[[2]string]bool 
 
 // leftOpen judges open holds of transactions that have ended before this look's window, as their own window would today: a
 // participant that was set back since has them open again.
-func (r *Reconciler) leftOpen(ctx context.Context, rep *Report, region, name string, page []openHold, known map[string]string) error {
+func (r *Scanner) leftOpen(ctx context.Context, rep *ScanReport, region, name string, page []openHold, known map[string]string) error {
 	found := rep.branchesFound(region, name)
 	for i := range page {
 		h := &page[i]
-		if known[h.Gid] != knownFinished || found[[2]string{h.Gid, h.Branch}] {
+		if known[h.Gid] != messages.KnownFinished || found[[2]string{h.Gid, h.Branch}] {
 			continue
 		}
-		var row RowAnswer
-		if err := r.get(ctx, rep, region, "/v1/drift/row?gid="+escape(h.Gid), &row); err != nil {
+		row, err := r.Row(ctx, rep, region, h.Gid)
+		if err != nil {
 			return fmt.Errorf("the record of %q in %s: %w", h.Gid, region, err)
 		}
 		if row.Row == nil || row.Row.Finish.Seq == 0 || row.Row.FinishedAt >= rep.horizon {
@@ -113,12 +115,12 @@ func (r *Reconciler) leftOpen(ctx context.Context, rep *Report, region, name str
 			continue // its record cannot be read: it is found and set right first
 		}
 		if !kept { // a person ends it
-			h.Decided = word(row.Row.Phase.Commit())
+			h.Decided = DecisionName(row.Row.Phase.Commit())
 			f = h.finding(LostCancel, region, name)
 			if row.Row.Phase.Commit() {
 				f.Class = LostConfirm
 			}
-			f.Text = fmt.Sprintf("hold %s %s, open since %d, is of a transaction that ended at %d (%s), of which only the outcome is still kept", h.ID, h.posting, h.Since, row.Row.FinishedAt, h.Decided)
+			f.Text = fmt.Sprintf("hold %s %s, open since %d, is of a transaction that ended at %d (%s), of which only the outcome is still kept", h.ID, h.Effect, h.Since, row.Row.FinishedAt, h.Decided)
 		}
 		if f != nil {
 			rep.Findings = append(rep.Findings, *f)
@@ -129,8 +131,8 @@ func (r *Reconciler) leftOpen(ctx context.Context, rep *Report, region, name str
 
 // branchNow judges a branch of a transaction that ended at a time, in whatever window; nil where nothing is wrong or it is not applied
 // yet. kept is false where only the outcome is still kept.
-func (r *Reconciler) branchNow(ctx context.Context, rep *Report, region, name, gid, branch string, at int64) (f *Finding, kept bool, err error) {
-	tx, err := r.finishedAt(ctx, region, gid, at)
+func (r *Scanner) branchNow(ctx context.Context, rep *ScanReport, region, name, gid, branch string, at int64) (f *Finding, kept bool, err error) {
+	tx, err := r.FinishedAt(ctx, region, gid, at)
 	if err != nil || tx == nil {
 		return nil, false, err
 	}
@@ -139,7 +141,7 @@ func (r *Reconciler) branchNow(ctx context.Context, rep *Report, region, name, g
 		return nil, true, nil
 	}
 	part := []asked{*a}
-	in, want, err := r.facts(ctx, rep, r.participants(region)[name], part)
+	in, want, err := r.facts(ctx, rep, r.Participants(region)[name], part)
 	if err != nil {
 		return nil, true, err
 	}
@@ -149,12 +151,12 @@ func (r *Reconciler) branchNow(ctx context.Context, rep *Report, region, name, g
 	if stands, err := r.byRecord(ctx, rep, region, f); err != nil || !stands {
 		return nil, true, err
 	}
-	f.at = at
+	f.Scan.At = at
 	return f, true, nil
 }
 
 // branchOf is a participant's branch of a transaction; nil where the transaction does not have it.
-func (r *Reconciler) branchOf(tx *Finished, name, branch string) *asked {
+func (r *Scanner) branchOf(tx *Finished, name, branch string) *asked {
 	for i := range tx.Branches {
 		b := &tx.Branches[i]
 		if p, rest := r.Table.SplitDatabase(b.URL, b.Account, b.Payload, tx.Slot); b.ID == branch && p != nil && p.Name == name {
@@ -166,8 +168,8 @@ func (r *Reconciler) branchOf(tx *Finished, name, branch string) *asked {
 
 // unnamed finds a hold of a branch that its transaction, which ended at a time, does not have: it was registered too late for the decision,
 // or forged, and nobody ends it.
-func (r *Reconciler) unnamed(ctx context.Context, rep *Report, region, name string, h *openHold, at int64) (*Finding, error) {
-	tx, err := r.finishedAt(ctx, region, h.Gid, at)
+func (r *Scanner) unnamed(ctx context.Context, rep *ScanReport, region, name string, h *openHold, at int64) (*Finding, error) {
+	tx, err := r.FinishedAt(ctx, region, h.Gid, at)
 	if err != nil || tx == nil || !tx.Applied || r.branchOf(tx, name, h.Branch) != nil {
 		return nil, err
 	}
@@ -175,7 +177,7 @@ func (r *Reconciler) unnamed(ctx context.Context, rep *Report, region, name stri
 		return nil, err
 	}
 	f := h.finding(PhantomHold, region, name)
-	f.Text = fmt.Sprintf("hold %s %s, open since %d, is of branch %q, which its transaction does not have; that ended at %d", h.ID, h.posting, h.Since, h.Branch, at)
+	f.Text = fmt.Sprintf("hold %s %s, open since %d, is of branch %q, which its transaction does not have; that ended at %d", h.ID, h.Effect, h.Since, h.Branch, at)
 	return f, nil
 }
 
@@ -191,5 +193,5 @@ func (f *Finding) decided() string {
 	if json.Unmarshal(f.Evidence, &h) != nil || h.ID == "" {
 		return ""
 	}
-	return map[string]string{word(true): Confirm, word(false): Cancel}[h.Decided]
+	return map[string]string{DecisionName(true): Confirm, DecisionName(false): Cancel}[h.Decided]
 }

@@ -4,14 +4,16 @@ import (
 	"context"
 	"testing"
 	"time"
+
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/drifttest"
 )
 
 // awaitedWatch returns a watch that paused four minutes ago, of journals with a retention of 30 seconds.
-func awaitedWatch(t *testing.T, p *pair) (*Watch, map[string]Class) {
+func awaitedWatch(t *testing.T, p *drifttest.Pair) (*Scheduler, map[string]Class) {
 	awaits := func() bool { return true }
-	p.east.mux = newMux(&Served{Journal: p.east.j, Index: 1, Bodies: 30 * time.Second, AwaitsScans: awaits})
-	p.west.mux = newMux(&Served{Journal: p.west.j, Index: 2, Bodies: 30 * time.Second, AwaitsScans: awaits})
-	w, found, _ := p.watch(4 * time.Minute)
+	p.East.Mux = drifttest.NewMux(&Served{Journal: p.East.Journal, Index: 1, Bodies: 30 * time.Second, AwaitsScans: awaits})
+	p.West.Mux = drifttest.NewMux(&Served{Journal: p.West.Journal, Index: 2, Bodies: 30 * time.Second, AwaitsScans: awaits})
+	w, found, _ := newWatch(p, 4*time.Minute)
 	w.Awaited = true
 	if err := ResetCheckpoint(t.Context(), w.Arbiter, w.From); err != nil {
 		t.Fatal(err)
@@ -19,27 +21,20 @@ func awaitedWatch(t *testing.T, p *pair) (*Watch, map[string]Class) {
 	return w, found
 }
 
-func (p *pair) trimWest(before int64) {
-	p.t.Helper()
-	if _, err := p.west.j.Trim(p.t.Context(), before, 0, 100); err != nil {
-		p.t.Fatal(err)
-	}
-}
-
 func TestExpiredRecordsAreComparedAfterAPauseUnlessTheyAreTrimmed(t *testing.T) {
 	for _, waits := range []bool{true, false} {
-		p := newPair(t, 0, 0)
+		p := drifttest.NewPair(t, 0, 0)
 		w, found := awaitedWatch(t, p)
-		rows := p.paid(3, 3*time.Minute)
-		p.append(rows)
-		p.apply(rows)
-		p.alter(&rows[1])
+		rows := p.Paid(3, 3*time.Minute)
+		p.Append(rows)
+		p.Apply(rows)
+		p.Alter(&rows[1])
 		cutoff, gid, want := time.Now().Add(-30*time.Second).UnixMilli(), "", NotCompared
 		if waits {
 			cutoff, gid, want = (&Checkpoint{To: w.From, At: 1}).TrimCutoff(cutoff), string(rows[1].Gid), RecordAltered
 		}
-		p.trimWest(cutoff)
-		p.run(w, 4)
+		p.TrimWest(cutoff)
+		runWindows(p, w, 4)
 		if len(found) != 1 || found[gid] != want {
 			t.Errorf("trimming waits: %t; the findings are %v, want %s", waits, found, want)
 		}
@@ -47,20 +42,20 @@ func TestExpiredRecordsAreComparedAfterAPauseUnlessTheyAreTrimmed(t *testing.T) 
 }
 
 func TestTheLastTransactionsOfAReturnedRegionAreNotUnverified(t *testing.T) {
-	p := newPair(t, 0, 0)
+	p := drifttest.NewPair(t, 0, 0)
 	w, found := awaitedWatch(t, p)
-	p.run(w, 1)
-	rows := p.paid(3, 2*time.Minute)
-	p.append(rows)
-	p.publish(rows)
-	p.apply(rows)
-	if err := w.Rec.LeaveOut("east"); err != nil {
+	runWindows(p, w, 1)
+	rows := p.Paid(3, 2*time.Minute)
+	p.Append(rows)
+	p.Publish(rows)
+	p.Apply(rows)
+	if err := w.Scanner.LeaveOut("east"); err != nil {
 		t.Fatal(err)
 	}
-	p.run(w, 3)
-	p.trimWest(w.at.VerifiedTo())
-	w.Rec = p.reconciler()
-	p.run(w, 2)
+	runWindows(p, w, 3)
+	p.TrimWest(w.at.VerifiedTo())
+	w.Scanner = newScanner(p)
+	runWindows(p, w, 2)
 	if len(found) > 0 {
 		t.Errorf("the findings are %v", found)
 	}
@@ -76,12 +71,12 @@ func TestTrimmingWaitsForAScanAtMostAnHour(t *testing.T) {
 }
 
 func TestACheckpointInTheFutureHidesNoDrift(t *testing.T) {
-	p := newPair(t, 0, 0)
+	p := drifttest.NewPair(t, 0, 0)
 	w, found := awaitedWatch(t, p)
-	rows := p.paid(3, 3*time.Minute)
-	p.append(rows)
-	p.apply(rows)
-	p.alter(&rows[1])
+	rows := p.Paid(3, 3*time.Minute)
+	p.Append(rows)
+	p.Apply(rows)
+	p.Alter(&rows[1])
 	stored, err := LoadNamedCheckpoint(t.Context(), w.Arbiter, w.Name)
 	if err != nil {
 		t.Fatal(err)

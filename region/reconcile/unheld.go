@@ -8,6 +8,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/region/format"
 	"github.com/lockstep-tx/lockstep/region/protocol"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/messages"
 	"github.com/lockstep-tx/lockstep/region/rowdiff"
 )
 
@@ -17,15 +18,15 @@ import (
 
 // unheld is what a participant's barrier has as tried and not ended, and its books have nothing of.
 type unheld struct {
-	blind bool        // it cannot say
-	list  []branchKey // its own, and those of which no record says whose they are; not all where they are many
+	blind bool                 // it cannot say
+	list  []messages.BranchKey // its own, and those of which no record says whose they are; not all where they are many
 }
 
 // overheld says whether an account's counters have more pending than its holds, as they do where one is lost.
 func (f *accountFault) overheld() bool { return f.Have[0] > f.Fold[0] || f.Have[2] > f.Fold[2] }
 
 // holds says whether an account's counters have a payload's effect pending beyond its holds.
-func (f *accountFault) holds(want posting) bool {
+func (f *accountFault) holds(want protocol.Effect) bool {
 	side := 2
 	if want.Debit {
 		side = 0
@@ -34,7 +35,7 @@ func (f *accountFault) holds(want posting) bool {
 }
 
 // unheld finds branches whose holds are lost, where an account has a fault that may come of one.
-func (r *Reconciler) unheld(ctx context.Context, rep *Report, region, name, endpoint string, faults []accountFault) (out unheld, err error) {
+func (r *Scanner) unheld(ctx context.Context, rep *ScanReport, region, name, endpoint string, faults []accountFault) (out unheld, err error) {
 	if !slices.ContainsFunc(faults, func(f accountFault) bool { return f.overheld() }) {
 		return out, nil
 	}
@@ -60,9 +61,9 @@ func (r *Reconciler) unheld(ctx context.Context, rep *Report, region, name, endp
 // lostHold makes a finding of a decided branch whose hold is lost, where counters prove that there was one: a try may do other things than
 // hold, and is not done again then. owed is false where nothing is to be held here: the account's home is
 // elsewhere, and took the hold along, or the transaction has ended in an abort.
-func (r *Reconciler) lostHold(ctx context.Context, rep *Report, region, name string, b branchKey, faults []accountFault) (owed bool, err error) {
-	var row RowAnswer
-	if err := r.get(ctx, rep, region, "/v1/drift/row?gid="+escape(b.Gid), &row); err != nil {
+func (r *Scanner) lostHold(ctx context.Context, rep *ScanReport, region, name string, b messages.BranchKey, faults []accountFault) (owed bool, err error) {
+	row, err := r.Row(ctx, rep, region, b.Gid)
+	if err != nil {
 		return true, fmt.Errorf("the record of %q in %s: %w", b.Gid, region, err)
 	}
 	switch {
@@ -80,7 +81,7 @@ func (r *Reconciler) lostHold(ctx context.Context, rep *Report, region, name str
 	if err != nil {
 		return true, nil //nolint:nilerr // the same
 	}
-	tx := &Finished{Gid: b.Gid, Slot: row.Row.Slot, Commit: rec.State.Phase.Commit(), Branches: branchesOf(rec)}
+	tx := &Finished{Gid: b.Gid, Slot: row.Row.Slot, Commit: rec.State.Phase.Commit(), Branches: messages.BranchesOf(rec)}
 	a := r.branchOf(tx, name, b.Branch)
 	if a == nil {
 		return true, nil
@@ -89,19 +90,19 @@ func (r *Reconciler) lostHold(ctx context.Context, rep *Report, region, name str
 	if home := r.Owners[n].Region; home != "" && home != region {
 		return false, nil
 	}
-	_, want, err := r.facts(ctx, rep, r.participants(region)[name], []asked{*a})
+	_, want, err := r.facts(ctx, rep, r.Participants(region)[name], []asked{*a})
 	if err != nil {
 		return true, err
 	}
-	if !slices.ContainsFunc(want[0].Legs, func(leg posting) bool {
+	if !slices.ContainsFunc(want[0].Legs, func(leg protocol.Effect) bool {
 		return slices.ContainsFunc(faults, func(f accountFault) bool { return f.holds(leg) })
 	}) {
 		return true, nil
 	}
 	f := Finding{Class: EffectMissing, Region: region, Gid: b.Gid, Branch: b.Branch, Participant: name, Slot: tx.Slot, Account: want[0].Legs[0].Account,
-		Text: fmt.Sprintf("the decision is %s, and the barrier has the try and no end of it, but the books have no hold: neither a confirm nor a cancel finds anything to end", word(tx.Commit))}
-	f.differs(rowdiff.Of("hold", rowdiff.Missing, "one that "+want[0].Legs[0].String()))
-	f.proposes("make the hold again behind its barrier row", restore{Gid: b.Gid, Branch: b.Branch, Op: "try", What: "effect", Path: a.rest, Payload: a.b.Payload})
+		Text: fmt.Sprintf("the decision is %s, and the barrier has the try and no end of it, but the books have no hold: neither a confirm nor a cancel finds anything to end", DecisionName(tx.Commit))}
+	f.SetDifferences(rowdiff.Of("hold", rowdiff.Missing, "one that "+want[0].Legs[0].String()))
+	f.Propose("make the hold again behind its barrier row", restore{Gid: b.Gid, Branch: b.Branch, Op: "try", What: "effect", Path: a.rest, Payload: a.b.Payload})
 	rep.Findings = append(rep.Findings, f)
 	return true, nil
 }

@@ -5,9 +5,11 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"net/url"
 	"slices"
 
 	"github.com/lockstep-tx/lockstep/region/protocol"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/messages"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
@@ -15,18 +17,12 @@ import (
 // contradicts the entries that are left. Only the barrier knows of it, and its table may have other participants' branches too: the
 // records say whose one is. The effect is done again before a counter is set.
 
-// branchKey names a branch, as a participant takes it.
-type branchKey struct {
-	Gid    string `json:"gid"`
-	Branch string `json:"branch"`
-}
-
 // unposted is what a participant's barrier has as confirmed, and its books have not posted.
 type unposted struct {
-	blind   bool        // it cannot say
-	cleaned bool        // the barrier may have forgotten others
-	missing []branchKey // its own
-	unknown []branchKey // no record says whose
+	blind   bool                 // it cannot say
+	cleaned bool                 // the barrier may have forgotten others
+	missing []messages.BranchKey // its own
+	unknown []messages.BranchKey // no record says whose
 	holds   unheld
 }
 
@@ -69,7 +65,7 @@ func (u *unposted) unproven(f *accountFault, all []accountFault) string {
 }
 
 // unposted finds branches that are confirmed and not posted, where an account has a fault that may come of one.
-func (r *Reconciler) unposted(ctx context.Context, rep *Report, region, name, endpoint string, faults []accountFault) (out unposted, err error) {
+func (r *Scanner) unposted(ctx context.Context, rep *ScanReport, region, name, endpoint string, faults []accountFault) (out unposted, err error) {
 	if !slices.ContainsFunc(faults, func(f accountFault) bool { return f.short() }) {
 		return out, nil
 	}
@@ -89,10 +85,10 @@ func (r *Reconciler) unposted(ctx context.Context, rep *Report, region, name, en
 // withoutUnproven counts the branches whose record no chain proves among those of which no record says anything. They are not done again
 // by themselves, and a person may leave them so: only counters that they may explain wait for them.
 func (u *unposted) withoutUnproven(found []Finding, region, name string) {
-	unproven := map[branchKey]bool{}
+	unproven := map[messages.BranchKey]bool{}
 	for i := range found {
 		if f := &found[i]; f.Unproven && f.Region == region && f.Participant == name {
-			unproven[branchKey{f.Gid, f.Branch}] = true
+			unproven[messages.BranchKey{Gid: f.Gid, Branch: f.Branch}] = true
 		}
 	}
 	all := u.missing
@@ -107,16 +103,16 @@ func (u *unposted) withoutUnproven(found []Finding, region, name string) {
 }
 
 // lacking reads all pages of branches that a participant's barrier proves and its books lack; blind: it cannot say.
-func (r *Reconciler) lacking(ctx context.Context, rep *Report, region, name, url string, into *unposted) (blind bool, err error) {
-	for after := (branchKey{}); ; {
-		raw, status, err := r.call(ctx, rep, http.MethodGet, fmt.Sprintf("%s?gid=%s&branch=%s", url, escape(after.Gid), escape(after.Branch)), nil, nil)
+func (r *Scanner) lacking(ctx context.Context, rep *ScanReport, region, name, address string, into *unposted) (blind bool, err error) {
+	for after := (messages.BranchKey{}); ; {
+		raw, status, err := r.Call(ctx, rep, http.MethodGet, fmt.Sprintf("%s?gid=%s&branch=%s", address, url.QueryEscape(after.Gid), url.QueryEscape(after.Branch)), nil, nil)
 		if status == http.StatusBadRequest || status == http.StatusNotFound {
 			return true, nil
 		}
 		if err != nil {
 			return false, err
 		}
-		var page []branchKey
+		var page []messages.BranchKey
 		if err := json.Unmarshal(raw, &page); err != nil {
 			return false, err
 		}
@@ -131,8 +127,8 @@ func (r *Reconciler) lacking(ctx context.Context, rep *Report, region, name, url
 }
 
 // cleaned says whether a participant's barrier may have forgotten rows; one of an earlier version may have.
-func (r *Reconciler) cleaned(ctx context.Context, rep *Report, endpoint string) (out bool, err error) {
-	raw, status, err := r.call(ctx, rep, http.MethodGet, endpoint+protocol.Cleaned, nil, nil)
+func (r *Scanner) cleaned(ctx context.Context, rep *ScanReport, endpoint string) (out bool, err error) {
+	raw, status, err := r.Call(ctx, rep, http.MethodGet, endpoint+protocol.Cleaned, nil, nil)
 	if status == http.StatusBadRequest || status == http.StatusNotFound {
 		return true, nil
 	}
@@ -144,8 +140,8 @@ func (r *Reconciler) cleaned(ctx context.Context, rep *Report, endpoint string) 
 }
 
 // whose leaves out the branches that are other participants' by their records.
-func (r *Reconciler) whose(ctx context.Context, rep *Report, region, name string, page []branchKey, into *unposted) error {
-	records, err := r.recordedBranches(ctx, rep, region, page)
+func (r *Scanner) whose(ctx context.Context, rep *ScanReport, region, name string, page []messages.BranchKey, into *unposted) error {
+	records, err := r.RecordedBranches(ctx, rep, region, page)
 	if err != nil {
 		return fmt.Errorf("whose the branches are that %s has not posted: %w", name, err)
 	}
@@ -167,14 +163,14 @@ func (r *Reconciler) whose(ctx context.Context, rep *Report, region, name string
 }
 
 // missing makes findings of a participant's branches that its books lack.
-func (r *Reconciler) missing(ctx context.Context, rep *Report, region, name string, list []branchKey) error {
+func (r *Scanner) missing(ctx context.Context, rep *ScanReport, region, name string, list []messages.BranchKey) error {
 	found := rep.branchesFound(region, name)
 	for _, b := range list {
 		if found[[2]string{b.Gid, b.Branch}] {
 			continue
 		}
-		var row RowAnswer
-		if err := r.get(ctx, rep, region, "/v1/drift/row?gid="+escape(b.Gid), &row); err != nil {
+		row, err := r.Row(ctx, rep, region, b.Gid)
+		if err != nil {
 			return fmt.Errorf("the record of %q in %s: %w", b.Gid, region, err)
 		}
 		if row.Row == nil || row.Row.Finish.Seq == 0 || row.Row.FinishedAt >= rep.horizon {

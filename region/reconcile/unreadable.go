@@ -9,22 +9,13 @@ import (
 	"strings"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/messages"
 	"github.com/lockstep-tx/lockstep/region/rowdiff"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
-// This file keeps what a scan could not read or compare from counting as verified. What no later scan can compare becomes a finding.
-// A failure that may pass is remembered until the same check succeeds.
-
-// UnreadableRow is a journal row that cannot be decoded.
-type UnreadableRow struct {
-	Gid   string `json:"gid"`
-	At    int64  `json:"at"`
-	Cause string `json:"cause"`
-}
-
 // unreadableRows reports a region's rows that cannot be decoded. Equal damage in all regions leaves their fingerprints equal.
-func (r *Reconciler) unreadableRows(ctx context.Context, rep *Report, region string, rows []UnreadableRow) {
+func (r *Scanner) unreadableRows(ctx context.Context, rep *ScanReport, region string, rows []UnreadableRow) {
 	if len(rows) == 0 {
 		return
 	}
@@ -38,9 +29,9 @@ func (r *Reconciler) unreadableRows(ctx context.Context, rep *Report, region str
 		if reported[row.Gid] {
 			continue
 		}
-		f := Finding{Class: RecordAltered, Region: region, Gid: row.Gid, Slot: slot.Of(row.Gid), at: row.At,
+		f := Finding{Class: RecordAltered, Region: region, Gid: row.Gid, Slot: slot.Of(row.Gid), Scan: scanNotes{At: row.At},
 			Text: fmt.Sprintf("the journal of %s has a row that cannot be decoded, so its branches are not compared: %s", region, row.Cause)}
-		f.differs(rowdiff.Of("journal row", "unreadable", "a record"))
+		f.SetDifferences(rowdiff.Of("journal row", "unreadable", "a record"))
 		if err := r.proposeIntactCopy(ctx, rep, &f); err != nil {
 			rep.skip("%v", err)
 		}
@@ -49,13 +40,13 @@ func (r *Reconciler) unreadableRows(ctx context.Context, rep *Report, region str
 }
 
 // proposeIntactCopy gives the finding of an unreadable row a repair, if another region's chain proves its copy.
-func (r *Reconciler) proposeIntactCopy(ctx context.Context, rep *Report, f *Finding) error {
+func (r *Scanner) proposeIntactCopy(ctx context.Context, rep *ScanReport, f *Finding) error {
 	for _, region := range r.Regions {
 		if region == f.Region {
 			continue
 		}
-		var row RowAnswer
-		if err := r.get(ctx, rep, region, "/v1/drift/row?gid="+escape(f.Gid), &row); err != nil {
+		row, err := r.Row(ctx, rep, region, f.Gid)
+		if err != nil {
 			return fmt.Errorf("record of %q in %s: %w", f.Gid, region, err)
 		}
 		if row.Row != nil && row.Row.Finish.Seq > 0 && row.Sound {
@@ -67,20 +58,23 @@ func (r *Reconciler) proposeIntactCopy(ctx context.Context, rep *Report, f *Find
 
 // unreadablePayload reports a committed branch whose amounts cannot be compared. One finding stands for all of a database,
 // because a new version of a participant may reject every older payload.
-func (rep *Report) unreadablePayload(at place, a *asked, want *effects) {
+func (rep *ScanReport) unreadablePayload(at messages.Place, a *asked, want *messages.Effects) {
 	if want.Error == "" || !a.tx.Commit || len(a.b.Payload) == 0 {
 		return
 	}
-	f := Finding{Class: NotCompared, Region: at.region, Participant: at.participant, Facts: "the participant cannot read some payloads",
+	f := Finding{Class: NotCompared, Region: at.Region, Participant: at.Participant, Facts: "the participant cannot read some payloads",
 		Text: fmt.Sprintf("%s in %s cannot read the payloads of some committed branches, such as %s of %s, so their amounts are not compared",
-			at.participant, at.region, a.b.ID, a.tx.Gid)}
-	f.differs(rowdiff.Of("payload", want.Error, "one that the participant reads"))
+			at.Participant, at.Region, a.b.ID, a.tx.Gid)}
+	f.SetDifferences(rowdiff.Of("payload", want.Error, "one that the participant reads"))
 	rep.Findings = append(rep.Findings, f)
 }
 
-// passOver gives up a period whose records have expired. It must not be left out of the checkpoint if that fails.
-func (w *Watch) passOver(ctx context.Context, rep *Report, s Span) error {
-	if rep.passOver(s); w.Survivors || w.at.At == 0 { // The first has another watch's checkpoint behind it, and the second has verified nothing.
+// This section keeps what a scan could not read or compare from counting as verified. What no later scan can compare becomes a finding.
+// A failure that may pass is remembered until the same check succeeds.
+
+// notePassedOver gives up a period whose records have expired. It must not be left out of the checkpoint if that fails.
+func (w *Scheduler) passOver(ctx context.Context, rep *ScanReport, s Span) error {
+	if rep.notePassedOver(s); w.Survivors || w.at.At == 0 { // The first has another watch's checkpoint behind it, and the second has verified nothing.
 		return nil
 	}
 	f := Finding{Class: NotCompared, Region: "all", Of: s}
@@ -96,26 +90,26 @@ func (w *Watch) passOver(ctx context.Context, rep *Report, s Span) error {
 func (f *Finding) describePeriod() {
 	instant := func(millis int64) string { return time.UnixMilli(millis).UTC().Format(time.RFC3339) }
 	f.Text = fmt.Sprintf("transactions that finished between %s and %s expired (--keep-finished) before a scan had compared them", instant(f.Of.From), instant(f.Of.To))
-	f.differs(rowdiff.Of("compared", false, true))
+	f.SetDifferences(rowdiff.Of("compared", false, true))
 }
 
 // extendPeriod keeps the period of an unresolved finding that f replaces.
 func (f *Finding) extendPeriod(was *Finding) {
 	if f.Class == NotCompared && f.Rest == "" && f.Of.To > 0 && was.Stands() {
-		f.Of.join(was.Of)
+		f.Of.Join(was.Of)
 		f.describePeriod()
 	}
 }
 
 // OldestInFlight returns when the oldest transaction finished that was not compared, because it is still replicating. ok is false without one.
-func (rep *Report) OldestInFlight() (_ time.Time, ok bool) {
+func (rep *ScanReport) OldestInFlight() (_ time.Time, ok bool) {
 	return time.UnixMilli(rep.unjudged.From), rep.Open > 0
 }
 
 // check names one of a watch's recurring checks. Only that of whole books has a place.
 type check struct {
 	name string
-	at   place
+	at   messages.Place
 }
 
 var (
@@ -126,12 +120,12 @@ var (
 	balanceCheck = check{name: "balances"}
 )
 
-func booksCheck(at place) check { return check{"books", at} }
+func booksCheck(at messages.Place) check { return check{"books", at} }
 
 // gaps is what the latest run of a check has left out.
 type gaps struct{ skipped, unread, excluded []string }
 
-func (w *Watch) noteGaps(of check, rep *Report) {
+func (w *Scheduler) noteGaps(of check, rep *ScanReport) {
 	if w.gaps == nil {
 		w.gaps = map[check]gaps{}
 	}
@@ -153,7 +147,7 @@ func (w *Watch) noteGaps(of check, rep *Report) {
 }
 
 // Excluded describes the data that a scan has left out although nothing has failed. A repeat of the scan may leave it out too.
-func (rep *Report) Excluded() []string {
+func (rep *ScanReport) Excluded() []string {
 	all := slices.Concat(rep.Unread, rep.Partial)
 	for _, region := range rep.LeftOut {
 		all = append(all, "region "+region+": it was left out")
@@ -162,10 +156,10 @@ func (rep *Report) Excluded() []string {
 }
 
 // exclusions returns Checkpoint.Excluded after a window.
-func (w *Watch) exclusions(window *Report) []string {
+func (w *Scheduler) exclusions(window *ScanReport) []string {
 	w.noteGaps(windowCheck, window)
 	all := slices.Clone(w.gaps[windowCheck].excluded)
-	for _, at := range w.Rec.places() {
+	for _, at := range w.Scanner.Places() {
 		latest, checked := w.gaps[booksCheck(at)]
 		if !checked && !w.Survivors { // An earlier watch may have checked it.
 			latest.excluded = w.at.Excluded
@@ -189,15 +183,15 @@ func distinctNotes(notes []string) (out []string) {
 	return out
 }
 
-// Gaps returns Report.Skipped and Report.Unread of the latest run of every check, so that one success hides no other check's failure.
+// Gaps returns ScanReport.Skipped and ScanReport.Unread of the latest run of every check, so that one success hides no other check's failure.
 // Call it only from Looked.
-func (w *Watch) Gaps() (skipped, unread []string) {
+func (w *Scheduler) Gaps() (skipped, unread []string) {
 	inOrder := func(a, b check) int {
-		return cmp.Or(cmp.Compare(b.name, a.name), cmp.Compare(a.at.key(), b.at.key())) // The window comes first.
+		return cmp.Or(cmp.Compare(b.name, a.name), cmp.Compare(a.at.Key(), b.at.Key())) // The window comes first.
 	}
-	var all Report
+	var all ScanReport
 	for _, of := range slices.SortedFunc(maps.Keys(w.gaps), inOrder) {
-		if isRemoved := of.at != (place{}) && w.whole[of.at] == nil; isRemoved {
+		if isRemoved := of.at != (messages.Place{}) && w.whole[of.at] == nil; isRemoved {
 			continue
 		}
 		skipped = append(skipped, w.gaps[of].skipped...)

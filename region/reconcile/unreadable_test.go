@@ -12,17 +12,18 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/region/protocol"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/drifttest"
 	"github.com/lockstep-tx/lockstep/region/registry"
 )
 
 func TestARowThatNoRegionCanDecodeIsAFinding(t *testing.T) {
-	p := newPair(t, 10, 0)
-	gid := p.rows[2].Gid
+	p := drifttest.NewPair(t, 10, 0)
+	gid := p.Rows[2].Gid
 	const set = "UPDATE lockstep_journal SET closed = ? WHERE gid = ?"
-	p.east.behind(set, []byte("?"), []byte(gid))
-	p.west.behind(set, []byte("?"), []byte(gid))
+	p.East.Behind(set, []byte("?"), []byte(gid))
+	p.West.Behind(set, []byte("?"), []byte(gid))
 	summary := func() (out []string) {
-		for _, f := range p.detect().Findings {
+		for _, f := range scanAll(p).Findings {
 			out = append(out, fmt.Sprint(f.Class, " ", f.Region, " ", f.Gid, " ", f.Repair != ""))
 		}
 		return out
@@ -30,16 +31,16 @@ func TestARowThatNoRegionCanDecodeIsAFinding(t *testing.T) {
 	if got, want := summary(), []string{"D20 east " + string(gid) + " false", "D20 west " + string(gid) + " false"}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}
-	p.east.behind(set, p.rows[2].Closed, []byte(gid))
+	p.East.Behind(set, p.Rows[2].Closed, []byte(gid))
 	if got, want := summary(), []string{"D20 west " + string(gid) + " true"}; !slices.Equal(got, want) {
 		t.Errorf("with one intact copy: got %q, want %q", got, want)
 	}
 }
 
 func TestAPeriodThatExpiresBeforeItsScanIsAFinding(t *testing.T) {
-	p := newPair(t, 0, 0)
-	p.east.mux = newMux(&Served{Journal: p.east.j, Index: 1, Bodies: time.Hour})
-	w, _, _ := p.watch(time.Minute)
+	p := drifttest.NewPair(t, 0, 0)
+	p.East.Mux = drifttest.NewMux(&Served{Journal: p.East.Journal, Index: 1, Bodies: time.Hour})
+	w, _, _ := newWatch(p, time.Minute)
 	var from time.Time
 	for _, ago := range []time.Duration{3 * time.Hour, 2 * time.Hour} {
 		stopped := time.Now().Add(-ago)
@@ -49,7 +50,7 @@ func TestAPeriodThatExpiresBeforeItsScanIsAFinding(t *testing.T) {
 		if err := ResetCheckpoint(t.Context(), w.Arbiter, stopped.UnixMilli()); err != nil {
 			t.Fatal(err)
 		}
-		p.run(w, 2)
+		runWindows(p, w, 2)
 		all, err := List(t.Context(), w.Arbiter)
 		if err != nil || len(all) != 1 || all[0].Class != NotCompared || all[0].Status != Quarantined || all[0].Of.From != from.UnixMilli() {
 			t.Fatalf("after %v without scans: %+v, %v", ago, all, err)
@@ -68,7 +69,7 @@ func TestPayloadsThatTheParticipantCannotReadAreOneFinding(t *testing.T) {
 		}
 	}))
 	defer participant.Close()
-	r, rep := newPair(t, 0, 0).reconciler(), &Report{}
+	r, rep := newScanner(drifttest.NewPair(t, 0, 0)), &ScanReport{}
 	r.Table = registry.NewTable(nil)
 	branch := &FinishedBranch{ID: "01", Payload: []byte("{}")}
 	part := []asked{{tx: &Finished{Gid: "a", Commit: true}, b: branch}, {tx: &Finished{Gid: "b", Commit: true}, b: branch}}
@@ -93,17 +94,17 @@ func (a withoutOldData) Get(ctx context.Context, region, path string) ([]byte, e
 }
 
 func TestACheckThatSucceedsHidesNoFailureOfAnother(t *testing.T) {
-	p := newPair(t, 0, 0)
-	w, _, _ := p.watch(time.Hour)
+	p := drifttest.NewPair(t, 0, 0)
+	w, _, _ := newWatch(p, time.Hour)
 	now := time.Now().UnixMilli()
-	w.Rec.Ask, w.stride, w.Memory = withoutOldData{p, now - time.Minute.Milliseconds()}, time.Hour, &Memory{}
+	w.Scanner.Ask, w.stride, w.Memory = withoutOldData{p, now - time.Minute.Milliseconds()}, time.Hour, &Memory{}
 	w.at = Checkpoint{To: now, At: now}
 	w.second(t.Context())
 	w.recheck(t.Context())
 	if skipped, _ := w.Gaps(); len(w.gaps) != 2 || !strings.Contains(strings.Join(skipped, ""), "damaged") {
 		t.Errorf("after the recheck: %q of %+v", skipped, w.gaps)
 	}
-	w.Rec.Ask = p
+	w.Scanner.Ask = p
 	w.second(t.Context())
 	if skipped, _ := w.Gaps(); len(skipped) > 0 {
 		t.Errorf("after the second pass has succeeded: %q", skipped)
@@ -111,11 +112,11 @@ func TestACheckThatSucceedsHidesNoFailureOfAnother(t *testing.T) {
 }
 
 func TestAReportKnowsHowLongTransactionsHaveBeenInFlight(t *testing.T) {
-	if oldest, ok := newPair(t, 10, 0).detect().OldestInFlight(); ok {
+	if oldest, ok := scanAll(drifttest.NewPair(t, 10, 0)).OldestInFlight(); ok {
 		t.Errorf("without lag: %v", oldest)
 	}
-	p := newPair(t, 10, 3)
-	if oldest, ok := p.detect().OldestInFlight(); !ok || oldest.UnixMilli() != p.rows[7].FinishedAt {
-		t.Errorf("got %v and %t, want %d", oldest.UnixMilli(), ok, p.rows[7].FinishedAt)
+	p := drifttest.NewPair(t, 10, 3)
+	if oldest, ok := scanAll(p).OldestInFlight(); !ok || oldest.UnixMilli() != p.Rows[7].FinishedAt {
+		t.Errorf("got %v and %t, want %d", oldest.UnixMilli(), ok, p.Rows[7].FinishedAt)
 	}
 }

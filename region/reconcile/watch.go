@@ -7,41 +7,24 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/region/arbiter"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/messages"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/remote"
 )
 
-// Watch looks for drift on and on, window after window, with a stated share of one core. How far it has looked is in the
-// arbiter, so that whoever goes on begins there.
-//
-// A window ends by a clock, and what belongs to it may be written later: what came late, and what was on its way, is looked at again
-// (behind.go). All that has passed is looked at a second time besides, for what was right then may be damaged since.
-type Watch struct {
-	Rec     *Reconciler
+// Scheduler runs the scans of a reconcile.Watch, which documents its fields. It compares a window again if something
+// arrived late or was in flight, and compares everything a second time, because verified data can be damaged later.
+type Scheduler struct {
+	Scanner *Scanner
 	Arbiter *arbiter.Arbiter
-	// Renew gives, before each look at a new window, the reconciler with the regions, participants and owners as they are then; nil:
-	// Rec stays.
-	Renew func(ctx context.Context) (*Reconciler, error)
-	// Share of one core, above 0 and at most 1. A scan is charged the time that it takes, without the network's delay.
-	Share float64
-	// KeepUp exempts recent transactions and balances from Share, which then limits only the passes over old data. It requires Interval.
-	KeepUp bool
-	// Survivors is for a Rec that leaves out failed-over regions; see survivors.go. Such a watch always begins at From, and needs its own Name.
-	Survivors bool
-	// Interrupted is the Name of the watch that a watch of the survivors stands in for.
-	Interrupted string
-	// Awaited marks the watch whose checkpoint the journals wait for; see unexpired.go.
-	Awaited bool
-	// Memory, unless nil, lets the watch compare recent rows again; see recheck.go.
-	Memory *Memory
-	// Window is how much time of transactions one look has; Settle is how long what has finished is left alone.
-	Window, Settle time.Duration
-	// From is where it begins (unix ms) when nobody has looked before.
-	From int64
-	// Name selects a separate checkpoint. Interval is the least time between windows. Both may be zero.
-	// A watch with an Interval also does what recent.go describes.
-	Name     string
-	Interval time.Duration
-	// Looked is called after each look; nil for nobody.
-	Looked func(rep *Report, from, to int64, rest time.Duration)
+	Renew   func(ctx context.Context) (*Scanner, error)
+	Looked  func(rep *ScanReport, from, to int64, rest time.Duration)
+	Memory  *Memory
+
+	Share                      float64
+	From                       int64
+	Window, Settle, Interval   time.Duration
+	KeepUp, Survivors, Awaited bool
+	Name, Interrupted          string
 
 	at    Checkpoint
 	heads heads
@@ -65,14 +48,12 @@ const (
 	idle = time.Second
 	// patience is how long a window waits for what is on its way before the next one is looked at.
 	patience = time.Minute
-	// wholeMargin: what is about to be trimmed is not begun with.
-	wholeMargin = time.Minute
 )
 
 // Run looks until ctx ends, or at so many new windows if that is positive. A window in which something did not answer, or whose
 // findings could not be written down, is looked at again, and the next ones wait for it. For what is on its way they wait a minute; it is
 // looked at again later, however long it takes.
-func (w *Watch) Run(ctx context.Context, looks int) error {
+func (w *Scheduler) Run(ctx context.Context, looks int) error {
 	if w.Share <= 0 || w.Share > 1 || w.Window <= 0 {
 		return fmt.Errorf("a share of %v of one core and windows of %v: above 0, at most 1, and longer than nothing", w.Share, w.Window)
 	}
@@ -105,29 +86,20 @@ func (w *Watch) Run(ctx context.Context, looks int) error {
 }
 
 // pause rests from windows; whole books have their own schedule meanwhile.
-func (w *Watch) pause(ctx context.Context, rest time.Duration) error {
+func (w *Scheduler) pause(ctx context.Context, rest time.Duration) error {
 	for until := time.Now().Add(rest); ; w.books(ctx, false) {
 		left := time.Until(until)
-		if err := sleep(ctx, min(left, time.Second)); err != nil || left <= time.Second {
+		if err := remote.Sleep(ctx, min(left, time.Second)); err != nil || left <= time.Second {
 			return err
 		}
 	}
 }
 
-func sleep(ctx context.Context, d time.Duration) error {
-	select {
-	case <-ctx.Done():
-		return ctx.Err()
-	case <-time.After(d):
-		return nil
-	}
-}
-
 // end is up to when (unix ms) a new window may reach now.
-func (w *Watch) end() int64 { return time.Now().Add(-w.Settle).UnixMilli() }
+func (w *Scheduler) end() int64 { return time.Now().Add(-w.Settle).UnixMilli() }
 
 // next looks at the next window, if there is one, and says how long to rest.
-func (w *Watch) next(ctx context.Context) (rest time.Duration, looked bool) {
+func (w *Scheduler) next(ctx context.Context) (rest time.Duration, looked bool) {
 	if w.end() <= w.at.To+w.Interval.Milliseconds() {
 		return w.idle(), false
 	}
@@ -137,19 +109,19 @@ func (w *Watch) next(ctx context.Context) (rest time.Duration, looked bool) {
 	if unready == nil {
 		var more bool
 		if more, unheard = w.late(ctx); more && unheard == nil {
-			return w.restAfter(&Report{}, begun), false
+			return w.restAfter(&ScanReport{}, begun), false
 		}
 	}
-	var passed Report
+	var passed ScanReport
 	if first := w.firstUnverified(); w.at.To < first {
-		if err := w.passOver(ctx, &passed, Span{w.at.To, first}); err != nil {
-			w.tell(ctx, windowCheck, &Report{Skipped: []string{err.Error()}}, w.at.To, first, idle)
+		if err := w.passOver(ctx, &passed, Span{From: w.at.To, To: first}); err != nil {
+			w.tell(ctx, windowCheck, &ScanReport{Skipped: []string{err.Error()}}, w.at.To, first, idle)
 			return idle, true
 		}
 		w.at.To = first
 	}
 	from := w.at.To
-	rep, to := &Report{}, min(from+w.Window.Milliseconds(), w.end())
+	rep, to := &ScanReport{}, min(from+w.Window.Milliseconds(), w.end())
 	if unready == nil {
 		rep = w.detectWindow(ctx, from, to) // also where one region does not answer: the others may have something
 	}
@@ -159,15 +131,15 @@ func (w *Watch) next(ctx context.Context) (rest time.Duration, looked bool) {
 	rep.PassedOver, rep.Findings = passed.PassedOver, append(rep.Findings, passed.Findings...)
 	done := len(rep.Skipped) == 0 && (rep.Open == 0 || w.at.stands() || time.Now().UnixMilli()-to > patience.Milliseconds())
 	// A region that does not answer must not hide later drift elsewhere. The window is compared again, and holds VerifiedTo back.
-	passOn := w.Interval > 0 && unready == nil && !rep.checkpointFailed
+	passOn := w.Interval > 0 && unready == nil && !errors.Is(unheard, arbiter.ErrChanged)
 	if done || passOn {
 		// The findings are written before: one that is killed in between looks once more, and finds the same.
 		next := w.at
 		next.To, next.Looks = to, w.at.Looks+1
 		if len(rep.Skipped) > 0 {
-			next.due(Due{Span: Span{from, to}, Next: time.Now().Add(w.retryAfter()).UnixMilli(), Open: true})
+			next.due(Due{Span: Span{From: from, To: to}, Next: time.Now().Add(w.retryAfter()).UnixMilli(), Open: true})
 		} else {
-			next.later(rep.unjudged)
+			next.later(rep.Unjudged())
 			next.At = time.Now().UnixMilli()
 		}
 		next.Sweeps = w.sweeps()
@@ -186,7 +158,7 @@ func (w *Watch) next(ctx context.Context) (rest time.Duration, looked bool) {
 	return rest, true
 }
 
-func (w *Watch) renew(ctx context.Context) error {
+func (w *Scheduler) renew(ctx context.Context) error {
 	if w.Renew == nil {
 		return nil
 	}
@@ -194,21 +166,21 @@ func (w *Watch) renew(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("regions, participants and owners: %w", err)
 	}
-	if w.Rec = rec; w.Interval > 0 {
-		rec.measureDistances(ctx)
+	if w.Scanner = rec; w.Interval > 0 {
+		rec.MeasureDistances(ctx)
 	}
 	return nil
 }
 
 // first is from when on (unix ms) there is something to compare.
-func (w *Watch) first() int64 {
+func (w *Scheduler) first() int64 {
 	if w.kept == 0 {
 		return 0
 	}
-	return min(w.kept+wholeMargin.Milliseconds(), w.end())
+	return min(w.kept+messages.WholeMargin.Milliseconds(), w.end())
 }
 
-func (w *Watch) tell(ctx context.Context, of check, rep *Report, from, to int64, rest time.Duration) {
+func (w *Scheduler) tell(ctx context.Context, of check, rep *ScanReport, from, to int64, rest time.Duration) {
 	w.noteGaps(of, rep)
 	if w.Looked != nil && ctx.Err() == nil {
 		w.Looked(rep, from, to, rest)
@@ -217,27 +189,27 @@ func (w *Watch) tell(ctx context.Context, of check, rep *Report, from, to int64,
 
 // detect looks at a window and writes down what it found, and what has ended by itself. What fails is said in the report, and the window
 // is looked at again: a watch that ended at the arbiter's first hiccup would be no watch.
-func (w *Watch) detect(ctx context.Context, from, to int64, how pass, further ...func(*Report)) *Report {
+func (w *Scheduler) detect(ctx context.Context, from, to int64, how pass, further ...func(*ScanReport)) *ScanReport {
 	began := time.Now()
-	w.Rec.compared = w.recent.compared
-	w.Rec.Concurrent = w.KeepUp && how != secondPass // That one is charged by the time that it takes.
-	rep, err := w.Rec.detect(ctx, from, to, how, w.windowPacer())
+	w.Scanner.compared = w.recent.compared
+	w.Scanner.Concurrent = w.KeepUp && how != secondPass // That one is charged by the time that it takes.
+	rep, err := w.Scanner.Scan(ctx, from, to, how, w.windowPacer())
 	if err != nil {
 		rep.skip("%v", err)
 	}
-	for _, compare := range further {
-		compare(rep)
+	for _, step := range further {
+		step(rep)
 		rep.distinct()
 	}
 	if w.Memory != nil && how != secondPass {
-		w.Memory.noteSlow(rep.slow)
+		w.Memory.noteSlow(rep.Slow())
 	}
-	w.keep(ctx, w.Rec, rep, began)
+	w.keep(ctx, w.Scanner, rep, began)
 	return rep
 }
 
 // keep writes down what was found, and what has ended by itself. It reports whether the findings were stored.
-func (w *Watch) keep(ctx context.Context, rec *Reconciler, rep *Report, began time.Time) bool {
+func (w *Scheduler) keep(ctx context.Context, rec *Scanner, rep *ScanReport, began time.Time) bool {
 	if w.Survivors {
 		rep.Findings = w.withoutFailoverEffects(rep.Findings)
 	}
@@ -263,7 +235,7 @@ func (w *Watch) keep(ctx context.Context, rec *Reconciler, rep *Report, began ti
 }
 
 // save goes on to a checkpoint. False: it was not written, as the report says.
-func (w *Watch) save(ctx context.Context, rep *Report, next Checkpoint) bool {
+func (w *Scheduler) save(ctx context.Context, rep *ScanReport, next Checkpoint) bool {
 	err := w.put(ctx, next)
 	if err != nil {
 		w.failed(ctx, rep, err)
@@ -272,12 +244,11 @@ func (w *Watch) save(ctx context.Context, rep *Report, next Checkpoint) bool {
 }
 
 // failed says what failed. Where somebody else has changed the checkpoint, it goes on from there.
-func (w *Watch) failed(ctx context.Context, rep *Report, err error) {
+func (w *Scheduler) failed(ctx context.Context, rep *ScanReport, err error) {
 	rep.skip("%v", err)
 	if !errors.Is(err, arbiter.ErrChanged) {
 		return
 	}
-	rep.checkpointFailed = true
 	if err := w.load(ctx); err != nil { // the next look cannot be written either, and tries it again
 		rep.skip("%v", err)
 	}
@@ -285,7 +256,7 @@ func (w *Watch) failed(ctx context.Context, rep *Report, err error) {
 
 // rest returns how long to rest after work that began at a time. While whole books are checked, and for a while after it,
 // half of the share is theirs.
-func (w *Watch) rest(begun time.Time) time.Duration {
+func (w *Scheduler) rest(begun time.Time) time.Duration {
 	busy, share := max(time.Since(begun), 0), w.Share
 	if w.whole.shares() {
 		share /= 2

@@ -6,10 +6,11 @@ import (
 	"math"
 	"net/http"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/region/protocol"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/messages"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/remote"
 )
 
 // This file checks whole books: each account against all its entries. That takes the longer the larger a book is, and finds what is of no
@@ -22,30 +23,9 @@ const (
 	wholeWait = 500 * time.Millisecond
 )
 
-// limits are how long a participant may take for what grows with its book: to add up an account of the house is to read every payment. All
-// others have the client's own.
-var limits = map[string]time.Duration{protocol.Check: 30 * time.Minute, protocol.Unposted: 30 * time.Minute, protocol.Unheld: 30 * time.Minute, protocol.Holds: 3 * time.Minute,
-	protocol.Audit: 30 * time.Minute, protocol.Mend: 30 * time.Minute, protocol.Restore: 30 * time.Minute}
-
-// client asks a participant, for as long as the question may take.
-func (r *Reconciler) client(path string) *http.Client {
-	cli := r.HTTP
-	if cli == nil {
-		cli = http.DefaultClient
-	}
-	for question, limit := range limits {
-		if cli.Timeout > 0 && cli.Timeout < limit && strings.HasSuffix(path, question) {
-			patient := *cli
-			patient.Timeout = limit
-			return &patient
-		}
-	}
-	return cli
-}
-
 // answers says whether a participant answers at all, within the ordinary time: one that does not is not waited for with what may take long.
-func (r *Reconciler) answers(ctx context.Context, rep *Report, region, name, endpoint string) bool {
-	_, status, err := r.call(ctx, rep, http.MethodGet, endpoint+protocol.Probe, nil, nil)
+func (r *Scanner) answers(ctx context.Context, rep *ScanReport, region, name, endpoint string) bool {
+	_, status, err := r.Call(ctx, rep, http.MethodGet, endpoint+protocol.Probe, nil, nil)
 	if status == 0 {
 		rep.skip("participant %s in %s: %v", name, region, err)
 	}
@@ -53,12 +33,12 @@ func (r *Reconciler) answers(ctx context.Context, rep *Report, region, name, end
 }
 
 // whole are a watch's checks of whole books, each participant's on a schedule of its own: one that hangs, or has a large book, delays no other.
-type whole map[place]*bookCheck
+type whole map[messages.Place]*bookCheck
 
 // bookCheck is a check that is under way, or how long the last one counts.
 type bookCheck struct {
-	rec   *Reconciler
-	rep   *Report
+	rec   *Scanner
+	rep   *ScanReport
 	begun time.Time
 	took  time.Duration
 	done  chan struct{} // closed when it has ended; nil while none is under way
@@ -67,13 +47,8 @@ type bookCheck struct {
 	// answered is when the last one began in which the participant answered, unix ms.
 	answered int64
 
-	// One region's check compares the replicated accounts of several regions, and the checks of the others follow it.
-	regions int
-	follows bool
-	// pass is the progress of the participant's pass, if this check has made any.
 	participant string
-	pass        *AccountPass
-	differing   map[replicaOf]*difference
+	booksResult
 	// hastenedInVain counts the early retries that have failed in a row. Each doubles the pause before the next.
 	hastenedInVain int
 	isHastened     bool
@@ -82,53 +57,27 @@ type bookCheck struct {
 // wholeFailed is how long after a check that failed the next one begins at the latest: whoever was away may be back.
 const wholeFailed = time.Hour
 
-// places are all participants that can be asked.
-func (r *Reconciler) places() (out []place) {
-	for _, region := range r.Regions {
-		for _, name := range slices.Sorted(maps.Keys(r.participants(region))) {
-			out = append(out, place{region, name})
-		}
-	}
-	return out
-}
-
 // begin checks a participant's books, as they are now.
-func (w *Watch) begin(ctx context.Context, at place, c *bookCheck) {
-	rec, now := *w.Rec, time.Now()
-	rec.looked = newLooked(w.at.To)
-	rec.Concurrent = false // It is charged by the time that it takes.
-	c.rec, c.rep, c.begun, c.done = &rec, &Report{horizon: w.at.To, now: now.UnixMilli(), LeftOut: rec.leftOut(), Whole: true, pacer: w.pacer()}, now, make(chan struct{})
-	c.participant = at.participant
-	c.regions = 1
-	c.follows = false
-	c.pass = nil
-	pass := w.at.Passes[at.participant]
-	pass.PeriodMillis = w.period().Milliseconds()
+func (w *Scheduler) begin(ctx context.Context, at messages.Place, c *bookCheck) {
+	c.rec, c.participant = w.Scanner.fork(w.at.To), at.Participant
+	c.rec.Concurrent = false // It is charged by the time that it takes.
+	c.rep, c.begun, c.done = newReport(w.at.To, w.pacer()), time.Now(), make(chan struct{})
+	step := booksStep{begun: c.begun, pass: w.at.Passes[at.Participant], interval: w.booksInterval(), withChanges: w.Interval == 0}
+	step.pass.PeriodMillis = w.period().Milliseconds()
 	go func() {
 		defer close(c.done)
-		ctx := patiently(ctx)
-		endpoint := rec.participants(at.region)[at.participant]
-		if rec.answers(ctx, c.rep, at.region, at.participant, endpoint) {
-			if err := rec.check(ctx, c.rep, at.region, at.participant, endpoint); err != nil {
-				c.rep.skip("books of %s in %s: %v", at.participant, at.region, err)
-			} else if rec.looked.sources[at] != nil {
-				c.stepAccounts(ctx, at, pass, w.booksInterval(), w.Interval == 0)
-			} else {
-				rec.compareState(ctx, c.rep, at.participant, []string{at.region}, c.rep.horizon-watchedWindow.Milliseconds())
-			}
-		}
-		c.rep.distinct()
-		c.took = time.Since(now) - c.rep.waited
+		c.booksResult = c.rec.checkBooks(remote.Patiently(ctx), c.rep, at, step)
+		c.took = time.Since(c.begun) - c.rep.Waited()
 	}()
 }
 
 // books begins the checks of whole books whose time has come, and tells of those that have ended. The last time it waits for all of them.
-func (w *Watch) books(ctx context.Context, last bool) {
+func (w *Scheduler) books(ctx context.Context, last bool) {
 	if w.Survivors {
 		return
 	}
-	places := w.Rec.places()
-	maps.DeleteFunc(w.whole, func(at place, c *bookCheck) bool { return c.done == nil && !slices.Contains(places, at) })
+	places := w.Scanner.Places()
+	maps.DeleteFunc(w.whole, func(at messages.Place, c *bookCheck) bool { return c.done == nil && !slices.Contains(places, at) })
 	soon, cancel := context.WithTimeout(ctx, wholeWait)
 	defer cancel()
 	for at, c := w.due(places); c != nil && ctx.Err() == nil; at, c = w.due(places) {
@@ -157,7 +106,7 @@ func (w *Watch) books(ctx context.Context, last bool) {
 }
 
 // due is the participant whose books were to be checked the longest ago; nil where none are to be.
-func (w *Watch) due(places []place) (at place, due *bookCheck) {
+func (w *Scheduler) due(places []messages.Place) (at messages.Place, due *bookCheck) {
 	for _, p := range places {
 		c := w.whole[p]
 		if c == nil {
@@ -172,7 +121,7 @@ func (w *Watch) due(places []place) (at place, due *bookCheck) {
 }
 
 // hastenFailedBooks follows a complete window. The cause of an incomplete check may have ended, and status reports it until its next run.
-func (w *Watch) hastenFailedBooks() {
+func (w *Scheduler) hastenFailedBooks() {
 	for at, c := range w.whole {
 		if c.done == nil && len(w.gaps[booksCheck(at)].skipped) > 0 {
 			retry := c.begun.Add(c.took + max(c.took, w.retryAfter())<<min(c.hastenedInVain, 10))
@@ -184,7 +133,7 @@ func (w *Watch) hastenFailedBooks() {
 
 // checked writes down what a check has found. All checks together have half of the share, and the windows have the other half until it is made
 // up for.
-func (w *Watch) checked(ctx context.Context, at place, c *bookCheck) {
+func (w *Scheduler) checked(ctx context.Context, at messages.Place, c *bookCheck) {
 	cycle := time.Duration(float64(c.took) * 2 * float64(len(w.whole)) / float64(max(c.regions, 1)) / w.Share)
 	if len(c.rep.Skipped) > 0 {
 		cycle = min(cycle, c.took+wholeFailed)
@@ -219,7 +168,7 @@ func (w *Watch) checked(ctx context.Context, at place, c *bookCheck) {
 }
 
 // saveBooks writes the checkpoint if a check has advanced it. A pass advances only after its findings are stored.
-func (w *Watch) saveBooks(ctx context.Context, c *bookCheck, advancePass bool) {
+func (w *Scheduler) saveBooks(ctx context.Context, c *bookCheck, advancePass bool) {
 	next := w.at
 	next.Books = max(next.Books, w.whole.answered())
 	if advancePass {

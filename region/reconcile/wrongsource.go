@@ -8,12 +8,9 @@ import (
 	"slices"
 
 	"github.com/lockstep-tx/lockstep/region/protocol"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/messages"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/remote"
 )
-
-// This file keeps a copy that is known to be wrong from becoming the source of a repair.
-//
-// A replica that differs from its home gets a finding. A failover then makes it the home, and a scan finds the right copy to differ.
-// The first finding therefore stays until both agree, and while it does, the second has no automatic repair.
 
 // importsFrom returns the region from which a finding's repair would take the account's record, or "".
 func (f *Finding) importsFrom() string {
@@ -25,6 +22,9 @@ func (f *Finding) importsFrom() string {
 }
 
 // refuseWrongSource removes a repair whose source has an unresolved finding of its own about the account's record.
+//
+// A replica that differs from its home gets a finding. A failover then makes it the home, and a scan finds the right copy to differ.
+// The first finding therefore stays until both agree, and while it does, the second has no automatic repair.
 func (f *Finding) refuseWrongSource(known []Finding) {
 	from := f.importsFrom()
 	if from == "" {
@@ -42,12 +42,12 @@ func (f *Finding) refuseWrongSource(known []Finding) {
 }
 
 // sourceAgrees reports whether the last scan has found nothing wrong with the account in the region that a finding compares with.
-func (r *Reconciler) sourceAgrees(f *Finding) bool {
+func (r *Scanner) sourceAgrees(f *Finding) bool {
 	from := f.importsFrom()
-	if from == "" || r.Owners[f.Slot].Region != f.Region || slices.Contains(r.removed, from) {
+	if from == "" || r.Owners[f.Slot].Region != f.Region || r.IsRemoved(from) {
 		return true
 	}
-	faulty, checked := r.looked.faulty[place{from, f.Participant}]
+	faulty, checked := r.looked.faulty[messages.Place{Region: from, Participant: f.Participant}]
 	return checked && !faulty[f.Account]
 }
 
@@ -81,7 +81,7 @@ func (s *accountScan) showStates(ctx context.Context, all regionDigests, f *Find
 		}
 		order, err := json.Marshal(accountRepair{Do: "export", Account: f.Account})
 		if err == nil {
-			order, _, err = s.call(ctx, s.rep, http.MethodPost, s.participants(region)[s.name]+protocol.Mend, order, s.fences(f))
+			order, _, err = s.Call(ctx, s.rep, http.MethodPost, s.Participants(region)[s.name]+protocol.Mend, order, remote.FenceHeaders(s.Owners, f.Gid, f.Account))
 		}
 		if err == nil {
 			err = json.Unmarshal(order, &export)
@@ -96,6 +96,6 @@ func (s *accountScan) showStates(ctx context.Context, all regionDigests, f *Find
 	}
 	f.Text += fmt.Sprintf(": it is %.300s, and %.300s in %s", states[f.Region], states[from], from)
 	if states[f.Region] != states[from] { // The replica may have been repaired meanwhile.
-		f.compare(map[bool]string{true: "state", false: "opening"}[settled], asJSON(states[f.Region]), asJSON(states[from]), "region "+from)
+		f.SetComparison(map[bool]string{true: "state", false: "opening"}[settled], asJSON(states[f.Region]), asJSON(states[from]), "region "+from)
 	}
 }

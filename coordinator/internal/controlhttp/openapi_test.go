@@ -31,6 +31,9 @@ func capitalized(s string) string { return strings.ToUpper(s[:1]) + s[1:] }
 
 func schemaName(t reflect.Type) string {
 	pkg := path.Base(t.PkgPath())
+	if strings.Contains(t.PkgPath(), "/reconcile/internal/") { // These types are published as aliases.
+		pkg = "reconcile"
+	}
 	if pkg == "control" || pkg == "controlhttp" {
 		pkg = "api"
 	}

@@ -1,4 +1,4 @@
-package reconcile
+package remote
 
 import (
 	"context"
@@ -18,11 +18,11 @@ type slowWest struct{ cut atomic.Bool }
 func (s *slowWest) answer(ctx context.Context, isProbe bool) error {
 	switch {
 	case s.cut.Load():
-		return errors.Join(sleep(ctx, time.Hour), errors.New("timeout"))
+		return errors.Join(Sleep(ctx, time.Hour), errors.New("timeout"))
 	case isProbe:
 		return nil
 	}
-	return sleep(ctx, 20*time.Second)
+	return Sleep(ctx, 20*time.Second)
 }
 
 func (s *slowWest) Get(ctx context.Context, _, _ string) ([]byte, error) {
@@ -41,21 +41,21 @@ func (s *slowWest) RoundTrip(r *http.Request) (*http.Response, error) {
 }
 
 func TestAScanWaitsForASlowTargetButNotForOneThatFallsSilent(t *testing.T) {
-	for name, request := range map[string]func(context.Context, *Reconciler) error{
-		"a region": func(ctx context.Context, r *Reconciler) error {
-			_, err := r.Ask.Post(ctx, "west", "/v1/drift/since", nil)
+	for name, request := range map[string]func(context.Context, *Client) error{
+		"a region": func(ctx context.Context, r *Client) error {
+			_, err := r.Post(ctx, "west", "/v1/drift/since", nil)
 			return err
 		},
-		"a participant": func(ctx context.Context, r *Reconciler) error {
-			_, _, err := r.call(ctx, nil, http.MethodPost, "http://ledger/lockstep/inspect", nil, nil)
+		"a participant": func(ctx context.Context, r *Client) error {
+			_, _, err := r.Call(ctx, nil, http.MethodPost, "http://ledger/lockstep/inspect", nil, nil)
 			return err
 		},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			west := &slowWest{}
-			r := &Reconciler{Ask: west, Regions: []string{"west"}, HTTP: &http.Client{Transport: west}, Table: registry.NewTable([]registry.Participant{
+			r := &Client{Ask: west, Regions: []string{"west"}, HTTP: &http.Client{Transport: west}, Table: registry.NewTable([]registry.Participant{
 				{Name: "ledger", Can: &registry.Capabilities{Apply: true}, Endpoints: map[string]string{"west": "http://ledger"}}})}
-			r.measureDistances(t.Context())
+			r.MeasureDistances(t.Context())
 			if err := request(t.Context(), r); err != nil {
 				t.Errorf("%s that is slow: %v", name, err)
 			}
@@ -67,7 +67,7 @@ func TestAScanWaitsForASlowTargetButNotForOneThatFallsSilent(t *testing.T) {
 				}
 			}
 			west.cut.Store(false)
-			if err := request(patiently(t.Context()), r); err != nil {
+			if err := request(Patiently(t.Context()), r); err != nil {
 				t.Errorf("a long check fails after %s was silent once: %v", name, err)
 			}
 		})

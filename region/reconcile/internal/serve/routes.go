@@ -1,4 +1,5 @@
-package reconcile
+// Package serve answers a scan's requests about one region's journal and topic.
+package serve
 
 import (
 	"context"
@@ -17,6 +18,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
 	"github.com/lockstep-tx/lockstep/region/journal"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/messages"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
@@ -42,138 +44,8 @@ type Served struct {
 	Audited func(ctx context.Context, act string, err error, args ...any)
 }
 
-// RowAnswer is a row as it is stored, with what is known of it here.
-type RowAnswer struct {
-	Row *engine.Row `json:"row,omitempty"`
-	// Sound: its events continue the chains of this journal.
-	Sound bool `json:"sound"`
-	// Trimmed: its bodies are gone, as it is old.
-	Trimmed bool `json:"trimmed,omitempty"`
-	// Settlement is the encoded committed record that overrules the row's abort, if there is one.
-	Settlement *[]byte `json:"settlement,omitempty"` // A pointer keeps the type comparable.
-}
-
-// Finished is one finished transaction as tier 3 needs it.
-type Finished struct {
-	Gid     string `json:"gid"`
-	Slot    int    `json:"slot"`
-	Commit  bool   `json:"commit"`
-	Applied bool   `json:"applied"` // its effects were applied to this region's copies
-	At      int64  `json:"at"`      // of the finish, unix ms
-	// SlowSince is when it began, if it may have finished more than finishTime after a posting's second. Otherwise it is 0.
-	SlowSince int64 `json:"slow_since,omitempty"`
-	// Origin and Seq of the finish.
-	Origin   int              `json:"origin"`
-	Seq      uint64           `json:"seq"`
-	Branches []FinishedBranch `json:"branches"`
-}
-
-// FinishedBranch is a branch that was confirmed or cancelled.
-type FinishedBranch struct {
-	ID      string `json:"id"`
-	URL     string `json:"url"` // of the confirm
-	Account string `json:"account,omitempty"`
-	Payload []byte `json:"payload,omitempty"`
-	// TryFailed means that the coordinator made the try, and that it never succeeded.
-	TryFailed bool `json:"try_failed,omitempty"`
-}
-
-// HeadAnswer is how far a chain is here. Chain is the first eight bytes of the event's: enough to tell two apart, for both
-// stand at the same number.
-type HeadAnswer struct {
-	Origin int
-	Slot   int
-	Seq    uint64
-	Chain  uint64
-}
-
-// headBytes of a head on the wire.
-const headBytes = 19
-
-func encodeHeads(list []HeadAnswer) []byte {
-	out := make([]byte, 0, len(list)*headBytes)
-	for _, h := range list {
-		out = append(out, byte(h.Origin))
-		out = binary.BigEndian.AppendUint16(out, uint16(h.Slot))
-		out = binary.BigEndian.AppendUint64(out, h.Seq)
-		out = binary.BigEndian.AppendUint64(out, h.Chain)
-	}
-	return out
-}
-
-func decodeHeads(b []byte) []HeadAnswer {
-	out := make([]HeadAnswer, 0, len(b)/headBytes)
-	for ; len(b) >= headBytes; b = b[headBytes:] {
-		out = append(out, HeadAnswer{Origin: int(b[0]), Slot: int(binary.BigEndian.Uint16(b[1:])), Seq: binary.BigEndian.Uint64(b[3:]), Chain: binary.BigEndian.Uint64(b[11:])})
-	}
-	return out
-}
-
 // finishedMax bounds one answer.
 const finishedMax = 5000
-
-// knownMax bounds the gids of one question.
-const knownMax = 5000
-
-// What a region knows of a transaction: the higher says more.
-const (
-	knownDecided    = "decided"    // its journal has the decision alone
-	knownUnreadable = "unreadable" // its store has a record that cannot be read: nobody drives it
-	knownFinished   = "finished"   // its journal has the end
-	knownOpen       = "open"       // its store has it under way
-)
-
-var knowing = []string{"", knownDecided, knownUnreadable, knownFinished, knownOpen}
-
-// known says of transactions what this region knows of them.
-func (s *Served) known(ctx context.Context, gids []string) (map[string]string, error) {
-	if len(gids) > knownMax {
-		return nil, fmt.Errorf("%d gids; at most %d are answered", len(gids), knownMax)
-	}
-	if s.Live == nil {
-		return nil, errors.New("this coordinator cannot say what is under way")
-	}
-	out := map[string]string{}
-	for _, gid := range gids {
-		// What is under way is asked first: it goes from there to the journal, and not back.
-		live, err := s.Live(ctx, gid)
-		unreadable := errors.Is(err, record.ErrCorrupt)
-		if err != nil && !unreadable {
-			return nil, err
-		}
-		if live && !unreadable {
-			out[gid] = knownOpen
-			continue
-		}
-		row, err := s.Journal.Row(ctx, txn.Gid(gid))
-		switch {
-		case err != nil:
-			return nil, err
-		case row != nil && row.Finish.Seq > 0:
-			out[gid] = knownFinished
-		case unreadable:
-			out[gid] = knownUnreadable
-		case row != nil:
-			out[gid] = knownDecided
-		}
-	}
-	return out, nil
-}
-
-// keeps says whether everything is still here that ended since a time (unix ms); "" where that is of no interest.
-func (s *Served) keeps(since string) error {
-	if since == "" || s.Keeps == 0 {
-		return nil
-	}
-	at, err := strconv.ParseInt(since, 10, 64)
-	if err != nil {
-		return fmt.Errorf("since: %w", err)
-	}
-	if oldest := time.Now().Add(-s.Keeps).UnixMilli(); at < oldest {
-		return fmt.Errorf("since: transactions that ended before %d are forgotten here (--keep-outcomes %s): ask for less", oldest, s.Keeps)
-	}
-	return nil
-}
 
 // Mount adds the handlers: GET /v1/drift/sums, /prints, /row, /heads, /finished, /outbox, /checksums, /reach, and POST /v1/drift/known, /branches,
 // /restore, /publish, /lost, /since, /forgotten. Who may ask is the caller's business.
@@ -219,11 +91,11 @@ func (s *Served) Mount(mux *http.ServeMux) {
 		for _, p := range prints {
 			out[string(p.Gid)] = hex.EncodeToString(p.Print[:])
 		}
-		answer(w, out, err)
+		WriteAnswer(w, out, err)
 	})
 	mux.HandleFunc("GET /v1/drift/row", func(w http.ResponseWriter, r *http.Request) {
 		row, err := s.Journal.Row(r.Context(), txn.Gid(r.URL.Query().Get("gid")))
-		out := RowAnswer{Row: row}
+		out := messages.RowAnswer{Row: row}
 		if err == nil && row != nil {
 			out.Trimmed = s.trimmed(row.FinishedAt, row.Closed)
 			out.Sound, err = s.Journal.Sound(r.Context(), row)
@@ -234,7 +106,7 @@ func (s *Served) Mount(mux *http.ServeMux) {
 				out.Settlement = &settled
 			}
 		}
-		answer(w, out, err)
+		WriteAnswer(w, out, err)
 	})
 	mux.HandleFunc("GET /v1/drift/heads", func(w http.ResponseWriter, r *http.Request) {
 		out, err := s.heads(r.Context())
@@ -243,7 +115,7 @@ func (s *Served) Mount(mux *http.ServeMux) {
 			return
 		}
 		w.Header().Set("Content-Type", "application/octet-stream")
-		_, _ = w.Write(encodeHeads(out)) // the caller has left, then
+		_, _ = w.Write(messages.EncodeHeads(out)) // the caller has left, then
 	})
 	mux.HandleFunc("GET /v1/drift/finished", func(w http.ResponseWriter, r *http.Request) {
 		from, to, err := window(r)
@@ -258,7 +130,7 @@ func (s *Served) Mount(mux *http.ServeMux) {
 		if err == nil && r.URL.Query().Has("settled") {
 			out.Settled, err = s.Journal.Overruled(r.Context())
 		}
-		answer(w, out, err)
+		WriteAnswer(w, out, err)
 	})
 	ofGids := func(path string, f func(r *http.Request, gids []string) (any, error)) {
 		mux.HandleFunc("POST "+path, func(w http.ResponseWriter, r *http.Request) {
@@ -268,7 +140,7 @@ func (s *Served) Mount(mux *http.ServeMux) {
 				return
 			}
 			out, err := f(r, gids)
-			answer(w, out, err)
+			WriteAnswer(w, out, err)
 		})
 	}
 	ofGids("/v1/drift/known", func(r *http.Request, gids []string) (any, error) {
@@ -316,7 +188,7 @@ func (s *Served) restore(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, first.Error(), http.StatusConflict) // it will not be on the same facts
 		return
 	}
-	answer(w, map[string]bool{"restored": err == nil}, err)
+	WriteAnswer(w, map[string]bool{"restored": err == nil}, err)
 }
 
 func window(r *http.Request) (from, to int64, err error) {
@@ -325,7 +197,7 @@ func window(r *http.Request) (from, to int64, err error) {
 	return from, to, errors.Join(err, err2)
 }
 
-func answer(w http.ResponseWriter, v any, err error) {
+func WriteAnswer(w http.ResponseWriter, v any, err error) {
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusServiceUnavailable)
 		return
@@ -335,7 +207,7 @@ func answer(w http.ResponseWriter, v any, err error) {
 }
 
 // heads gives how far this journal has each other region's chains, and how far its own were published.
-func (s *Served) heads(ctx context.Context) ([]HeadAnswer, error) {
+func (s *Served) heads(ctx context.Context) ([]messages.HeadAnswer, error) {
 	marks, err := s.Journal.Marks(ctx)
 	if err != nil {
 		return nil, err
@@ -344,28 +216,17 @@ func (s *Served) heads(ctx context.Context) ([]HeadAnswer, error) {
 	if err != nil {
 		return nil, err
 	}
-	out := make([]HeadAnswer, 0, len(marks)+len(own))
+	out := make([]messages.HeadAnswer, 0, len(marks)+len(own))
 	for _, m := range append(marks, own...) {
 		if m.Head.Seq > 0 {
-			out = append(out, HeadAnswer{Origin: m.Origin, Slot: m.Slot, Seq: m.Head.Seq, Chain: binary.BigEndian.Uint64(m.Head.Chain[:])})
+			out = append(out, messages.HeadAnswer{Origin: m.Origin, Slot: m.Slot, Seq: m.Head.Seq, Chain: binary.BigEndian.Uint64(m.Head.Chain[:])})
 		}
 	}
 	return out, nil
 }
 
-// FinishedAnswer is one page of finished transactions. Next is where the next one begins, 0 where this is the last; those
-// of its first millisecond may come again.
-type FinishedAnswer struct {
-	List []Finished `json:"list"`
-	Next int64      `json:"next"`
-	// Unreadable has the page's rows of any mode that cannot be decoded. Older releases omit it.
-	Unreadable []UnreadableRow `json:"unreadable,omitempty"`
-	// Settled has every gid whose abort is overruled, if the request asks for them. It is nil in an older release's answer.
-	Settled []string `json:"settled,omitzero"`
-}
-
 // finished lists the TCC transactions that finished in a window, with their branches.
-func (s *Served) finished(ctx context.Context, from, to int64) (out FinishedAnswer, err error) {
+func (s *Served) finished(ctx context.Context, from, to int64) (out messages.FinishedAnswer, err error) {
 	applied, err := s.Journal.Applied(ctx)
 	if err != nil {
 		return out, err
@@ -375,14 +236,14 @@ func (s *Served) finished(ctx context.Context, from, to int64) (out FinishedAnsw
 			return
 		}
 		origin := slot.Epoch(tx.FinishEpoch).Region()
-		f := Finished{Gid: string(tx.State.Gid), Slot: n, At: tx.State.FinishedAt, Commit: tx.State.Phase.Commit(), Origin: origin, Seq: tx.Finish.Seq, Applied: applied[[2]int{origin, n}] >= tx.Finish.Seq}
-		f.Branches = branchesOf(tx)
-		if f.At-tx.State.BegunAt >= (finishTime - time.Second).Milliseconds() {
+		f := messages.Finished{Gid: string(tx.State.Gid), Slot: n, At: tx.State.FinishedAt, Commit: tx.State.Phase.Commit(), Origin: origin, Seq: tx.Finish.Seq, Applied: applied[[2]int{origin, n}] >= tx.Finish.Seq}
+		f.Branches = messages.BranchesOf(tx)
+		if f.At-tx.State.BegunAt >= (messages.FinishTime - time.Second).Milliseconds() {
 			f.SlowSince = tx.State.BegunAt
 		}
 		out.List = append(out.List, f)
 	}, func(row *engine.Row, cause error) {
-		out.Unreadable = append(out.Unreadable, UnreadableRow{Gid: string(row.Gid), At: row.FinishedAt, Cause: txn.Clip(cause.Error())})
+		out.Unreadable = append(out.Unreadable, messages.UnreadableRow{Gid: string(row.Gid), At: row.FinishedAt, Cause: txn.Clip(cause.Error())})
 	})
 	if rows >= finishedMax {
 		out.Next = max(last, from+1)
@@ -390,31 +251,27 @@ func (s *Served) finished(ctx context.Context, from, to int64) (out FinishedAnsw
 	return out, err
 }
 
-func branchesOf(tx *record.Tx) (out []FinishedBranch) {
-	for i := range tx.State.Branches {
-		if b := &tx.State.Branches[i]; !b.Message && b.Confirm != "" {
-			out = append(out, FinishedBranch{ID: string(b.ID), URL: b.Confirm, Account: b.Account, Payload: b.Payload,
-				TryFailed: !tx.State.Phase.Commit() && b.Try != "" && b.One.Status != txn.OpDone})
+func (s *Served) mountNarrowing(mux *http.ServeMux) {
+	mux.HandleFunc("GET /v1/drift/checksums", func(w http.ResponseWriter, r *http.Request) {
+		from, to, err := window(r)
+		if err != nil {
+			http.Error(w, err.Error(), http.StatusBadRequest)
+			return
 		}
-	}
-	return out
-}
-
-// branches gives the branches of decided transactions, without payloads; those are left out of which the journal cannot say them.
-func (s *Served) branches(ctx context.Context, gids []string) (map[string][]FinishedBranch, error) {
-	records, err := s.readable(ctx, gids)
-	if err != nil {
-		return nil, err
-	}
-	out := map[string][]FinishedBranch{}
-	for gid, tx := range records {
-		if tx.Trimmed {
-			continue
+		var sums map[int64]int64
+		if err = s.has(r.Context(), from); err == nil {
+			sums, err = s.Journal.Checksums(r.Context(), from, to)
 		}
-		out[gid] = branchesOf(tx)
-		for i := range out[gid] {
-			out[gid][i].Payload = nil
+		WriteAnswer(w, sums, err)
+	})
+	mux.HandleFunc("GET /v1/drift/reach", func(w http.ResponseWriter, r *http.Request) {
+		from, to, err := window(r)
+		transactions, countErr := strconv.Atoi(r.URL.Query().Get("transactions"))
+		if errors.Join(err, countErr) != nil || transactions < 1 {
+			http.Error(w, "from and to must be Unix times in milliseconds, and transactions must be a positive number", http.StatusBadRequest)
+			return
 		}
-	}
-	return out, nil
+		from, err = s.Journal.Reach(r.Context(), from, to, transactions)
+		WriteAnswer(w, from, err)
+	})
 }

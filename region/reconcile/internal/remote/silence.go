@@ -1,11 +1,15 @@
-package reconcile
+package remote
 
 import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
+	"net/url"
 	"sync"
 	"time"
+
+	"github.com/lockstep-tx/lockstep/region/protocol"
 )
 
 // This file keeps a scan from waiting for a region or participant whose packets are dropped. Each request would take its
@@ -40,8 +44,8 @@ func (s *silence) probe(ctx context.Context, target string) bool {
 
 type patientKey struct{}
 
-// patiently is for a long check that no window waits for. One slow probe must not undo its work.
-func patiently(ctx context.Context) context.Context {
+// Patiently is for a long check that no window waits for. One slow probe must not undo its work.
+func Patiently(ctx context.Context) context.Context {
 	return context.WithValue(ctx, patientKey{}, true)
 }
 
@@ -60,7 +64,7 @@ func (s *silence) guard(ctx context.Context, target string, request func(context
 	defer cancel(nil)
 	watcher := time.AfterFunc(probeAfter, func() {
 		for !s.probe(ctx, target) {
-			if sleep(ctx, probeAfter) != nil {
+			if Sleep(ctx, probeAfter) != nil {
 				return
 			}
 		}
@@ -74,25 +78,53 @@ func (s *silence) guard(ctx context.Context, target string, request func(context
 	return err
 }
 
-type withoutSilentRegions struct {
-	next    Asker
-	silence *silence
+// MeasureDistances also makes requests to silent regions and hosts fail early; see silence. Call it on a new Client.
+func (c *Client) MeasureDistances(ctx context.Context) {
+	plain := *c
+	s := &silence{probes: map[string]func(context.Context) error{}, fromTheStart: map[string]bool{}}
+	for _, region := range c.Regions {
+		s.probes[region] = func(ctx context.Context) error {
+			_, err := plain.Ask.Get(ctx, region, "/v1/drift/row?gid=probe")
+			return err
+		}
+		for _, endpoint := range c.Inspectable(region) {
+			if address, err := url.Parse(endpoint); err == nil {
+				s.probes[address.Host] = func(ctx context.Context) error {
+					_, _, err := plain.Call(ctx, nil, http.MethodGet, endpoint+protocol.Probe, nil, nil)
+					return err
+				}
+			}
+		}
+	}
+	distances := map[string]time.Duration{}
+	var mu sync.Mutex
+	var all sync.WaitGroup
+	for target := range s.probes {
+		all.Go(func() {
+			began := time.Now()
+			silent := s.probe(ctx, target)
+			mu.Lock()
+			defer mu.Unlock()
+			distances[target] = time.Since(began)
+			s.fromTheStart[target] = silent
+		})
+	}
+	all.Wait()
+	c.silence, c.distances = s, distances
 }
 
-// Get implements Asker.
-func (a withoutSilentRegions) Get(ctx context.Context, region, path string) (answer []byte, err error) {
-	err = a.silence.guard(ctx, region, func(ctx context.Context) (err error) {
-		answer, err = a.next.Get(ctx, region, path)
-		return err
-	})
-	return answer, err
+// discount counts the network's part of a request as waiting.
+func (c *Client) discount(meter Meter, target string, began time.Time) {
+	if meter != nil {
+		meter.Charge(0, min(c.distances[target], time.Since(began)))
+	}
 }
 
-// Post implements Asker.
-func (a withoutSilentRegions) Post(ctx context.Context, region, path string, body []byte) (answer []byte, err error) {
-	err = a.silence.guard(ctx, region, func(ctx context.Context) (err error) {
-		answer, err = a.next.Post(ctx, region, path, body)
-		return err
-	})
-	return answer, err
+func Sleep(ctx context.Context, d time.Duration) error {
+	select {
+	case <-ctx.Done():
+		return ctx.Err()
+	case <-time.After(d):
+		return nil
+	}
 }
