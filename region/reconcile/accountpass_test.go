@@ -8,6 +8,7 @@ import (
 	"github.com/lockstep-tx/lockstep/region/arbiter"
 	"github.com/lockstep-tx/lockstep/region/arbiter/arbitertest"
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/drifttest"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/findings"
 )
 
 // watchNumbered returns a watch over two regions. West's last account is altered.
@@ -128,8 +129,8 @@ func TestAFullScanReadsEachAccountOnce(t *testing.T) {
 }
 
 func TestAFullScanClosesAllFindingsThatItDisproves(t *testing.T) {
-	defer func(was int) { listedMax = was }(listedMax)
-	listedMax = askedAgainMax + 10
+	defer func(was int) { findings.ListedMax = was }(findings.ListedMax)
+	findings.ListedMax = askedAgainMax + 10
 	table, _, west := drifttest.NumberedCards(t, 300)
 	r := newScanner(drifttest.NewPair(t, 0, 0))
 	r.Table = table
@@ -151,8 +152,8 @@ func TestAFullScanClosesAllFindingsThatItDisproves(t *testing.T) {
 		t.Fatalf("an incremental scan closed %d findings without reading their accounts", n)
 	}
 	r.Incremental = false
-	if n := laterLook(t, r, a); n != listedMax+1 || countUnresolved(t, a) != 0 {
-		t.Fatalf("%d findings were closed, want %d and the one for the rest", n, listedMax)
+	if n := laterLook(t, r, a); n != findings.ListedMax+1 || countUnresolved(t, a) != 0 {
+		t.Fatalf("%d findings were closed, want %d and the one for the rest", n, findings.ListedMax)
 	}
 }
 

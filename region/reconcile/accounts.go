@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/lockstep-tx/lockstep/region/protocol"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/findings"
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/messages"
 	"github.com/lockstep-tx/lockstep/region/rowdiff"
 	"github.com/lockstep-tx/lockstep/region/slot"
@@ -93,10 +94,10 @@ func (r *Scanner) check(ctx context.Context, rep *ScanReport, region, name, endp
 		}
 		out := Finding{Class: AmountAltered, Region: region, Participant: name, Account: f.Account, Slot: slot.Of(f.Account), Evidence: evidence}
 		out.Text, out.Repair = f.say(region)
-		out.SetComparison("account", counters(f.Have, f.Currency), counters(f.Fold, f.Currency), "the account's entries")
-		out.SetDifferences(append(out.Differences, rowdiff.Values("sum of entries", counters(f.Fold, f.Currency), counters(f.byTransfers(), f.Currency))...)...)
+		findings.SetComparison(&out, "account", counters(f.Have, f.Currency), counters(f.Fold, f.Currency), "the account's entries")
+		findings.SetDifferences(&out, append(out.Differences, rowdiff.Values("sum of entries", counters(f.Fold, f.Currency), counters(f.byTransfers(), f.Currency))...)...)
 		if len(out.Differences) == 0 { // Its entries are wrong, although their sums are right.
-			out.SetDifferences(rowdiff.Of("entries that match no transfer", strings.Join(append(f.Phantoms, f.EntriesDiffer...), ", "), "none"))
+			findings.SetDifferences(&out, rowdiff.Of("entries that match no transfer", strings.Join(append(f.Phantoms, f.EntriesDiffer...), ", "), "none"))
 		}
 		if why := lost.unproven(f, faults); why != "" && out.Repair != "" {
 			if out.Text, out.Repair = out.Text+"; "+why, ""; f.mayLack(faults) { // whatever else is known, or forgotten, of that transfer by and by

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/findings"
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/messages"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
@@ -18,7 +19,7 @@ import (
 const (
 	// rememberedIDs bounds the memory that saves comparing an account again when another region lists it.
 	rememberedIDs = 100_000
-	// maxAccountFindings bounds one scan's findings of each kind. It is far above listedMax, because some may be accepted.
+	// maxAccountFindings bounds one scan's findings of each kind. It is far above ListedMax, because some may be accepted.
 	maxAccountFindings = 10_000
 )
 
@@ -40,7 +41,7 @@ type accountScan struct {
 	// covered, unless nil, collects the accounts that were compared with all their entries.
 	covered map[string]bool
 	faulty  map[string]map[string]bool // by region
-	found   map[kin]int
+	found   map[findings.Kin]int
 	// omitted counts the findings beyond maxAccountFindings, and adopting the accounts that a bulk adoption has yet to open.
 	omitted, adopting int
 	// entries counts the postings that were read, in the region that has most.
@@ -65,7 +66,7 @@ type listing struct {
 
 // newAccountScan uses the sources that this scan has opened.
 func (r *Scanner) newAccountScan(rep *ScanReport, name string) *accountScan {
-	s := &accountScan{Scanner: r, rep: rep, name: name, recent: map[string]bool{}, faulty: map[string]map[string]bool{}, found: map[kin]int{},
+	s := &accountScan{Scanner: r, rep: rep, name: name, recent: map[string]bool{}, faulty: map[string]map[string]bool{}, found: map[findings.Kin]int{},
 		differing: map[replicaOf]*difference{}}
 	for _, region := range r.Regions {
 		if source := r.looked.sources[messages.Place{Region: region, Participant: name}]; source != nil {
@@ -274,11 +275,11 @@ func (s *accountScan) record(ctx context.Context, all regionDigests, source *acc
 		local.Damaged = slices.DeleteFunc(local.Damaged, func(k messages.BranchKey) bool { return source.branches[[2]string{k.Gid, k.Branch}] })
 	}
 	if f := s.judgeAccount(all, source, id); f != nil {
-		if s.found[f.KinOf()] == maxAccountFindings {
+		if s.found[findings.KinOf(f)] == maxAccountFindings {
 			s.omitted++
 			return
 		}
-		s.found[f.KinOf()]++
+		s.found[findings.KinOf(f)]++
 		s.showStates(ctx, all, f)
 		s.rep.Findings = append(s.rep.Findings, *f)
 		faulty = true

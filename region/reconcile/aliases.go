@@ -1,6 +1,11 @@
 package reconcile
 
 import (
+	"context"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/region/arbiter"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/findings"
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/messages"
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/remote"
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/serve"
@@ -8,6 +13,11 @@ import (
 
 // These types are documented in the packages that define them.
 type (
+	Comparison     = findings.Comparison
+	Decision       = findings.Decision
+	Class          = findings.Class
+	Status         = findings.Status
+	Finding        = findings.Finding
 	Unsent         = messages.Unsent
 	OutboxAnswer   = messages.OutboxAnswer
 	RowAnswer      = messages.RowAnswer
@@ -23,8 +33,67 @@ type (
 	Served         = serve.Served
 )
 
+// The classes and statuses of findings, operators' decisions, and a checkpoint's clock margin.
+const (
+	Accept            = findings.Accept
+	Confirm           = findings.Confirm
+	Cancel            = findings.Cancel
+	Again             = findings.Again
+	LostConfirm       = findings.LostConfirm
+	LostCancel        = findings.LostCancel
+	ConfirmTwice      = findings.ConfirmTwice
+	CancelTwice       = findings.CancelTwice
+	BothApplied       = findings.BothApplied
+	AmountAltered     = findings.AmountAltered
+	LegAltered        = findings.LegAltered
+	WrongAccount      = findings.WrongAccount
+	PhantomEntry      = findings.PhantomEntry
+	PhantomHold       = findings.PhantomHold
+	RowMissing        = findings.RowMissing
+	EffectMissing     = findings.EffectMissing
+	NeverTried        = findings.NeverTried
+	TxMissing         = findings.TxMissing
+	StatusFlipped     = findings.StatusFlipped
+	EventMissing      = findings.EventMissing
+	AppliedTwice      = findings.AppliedTwice
+	Overwritten       = findings.Overwritten
+	Stale             = findings.Stale
+	RecordAltered     = findings.RecordAltered
+	SetBack           = findings.SetBack
+	Unpublished       = findings.Unpublished
+	Compensating      = findings.Compensating
+	UnitSwapped       = findings.UnitSwapped
+	ChainsDiffer      = findings.ChainsDiffer
+	SettlementMissing = findings.SettlementMissing
+	NotCompared       = findings.NotCompared
+	Unreplicated      = findings.Unreplicated
+	Invariant         = findings.Invariant
+	Open              = findings.Open
+	Repaired          = findings.Repaired
+	Quarantined       = findings.Quarantined
+	Accepted          = findings.Accepted
+)
+
 // ErrRefused means that a repair was not done, and would be refused again on the same facts.
 var ErrRefused = remote.ErrRefused
+
+// Save stores findings.
+func Save(ctx context.Context, a *arbiter.Arbiter, found []Finding, at time.Time) (saved []Finding, err error) {
+	return findings.Save(ctx, a, found, at)
+}
+
+// WatchFindings calls changed at once, and after the findings have changed, until ctx ends.
+func WatchFindings(ctx context.Context, a *arbiter.Arbiter, changed func()) {
+	findings.WatchFindings(ctx, a, changed)
+}
+
+// List reads all findings.
+func List(ctx context.Context, a *arbiter.Arbiter) ([]Finding, error) { return findings.List(ctx, a) }
+
+// CloseJournalSetBack closes the findings that a region's journal was restored from a backup (D21).
+func CloseJournalSetBack(ctx context.Context, a *arbiter.Arbiter, region string, at time.Time) error {
+	return findings.CloseJournalSetBack(ctx, a, region, at)
+}
 
 // Refusal is for the errors of an Asker: Is says by it what the status that a region has answered means.
 func Refusal(status int, target error) bool { return remote.Refusal(status, target) }

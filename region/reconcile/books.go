@@ -11,6 +11,7 @@ import (
 	"slices"
 
 	"github.com/lockstep-tx/lockstep/region/protocol"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/findings"
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/messages"
 	"github.com/lockstep-tx/lockstep/region/rowdiff"
 )
@@ -113,8 +114,8 @@ func (r *Scanner) notApplied(rep *ScanReport, region string, tx *Finished) {
 	}
 	f := Finding{Class: Stale, Region: region, Gid: tx.Gid, Slot: tx.Slot,
 		Text: fmt.Sprintf("%s has finished transaction %s as event %d at %d, and it is not applied to the accounts of %s", r.RegionName(tx.Origin), tx.Gid, tx.Seq, tx.At, region)}
-	f.SetDifferences(rowdiff.Of("applied", false, true))
-	f.Propose("", unapplied{tx.At})
+	findings.SetDifferences(&f, rowdiff.Of("applied", false, true))
+	findings.Propose(&f, "", findings.Unapplied{At: tx.At})
 	rep.Findings = append(rep.Findings, f)
 }
 
@@ -188,7 +189,7 @@ func (r *Scanner) byRecord(ctx context.Context, rep *ScanReport, region string, 
 	}
 	altered, proven, err := r.altered(ctx, rep, region, f.Gid)
 	if err == nil && !altered && !proven {
-		f.MarkUnproven()
+		findings.MarkUnproven(f)
 	}
 	return !altered, err
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/lockstep-tx/lockstep/region/protocol"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/findings"
 	"github.com/lockstep-tx/lockstep/region/rowdiff"
 )
 
@@ -47,12 +48,12 @@ func (c *branchCase) compareBranch(f *Finding) {
 			}
 		}
 	}
-	f.SetComparison("", actual, expected, "the transaction's decision")
+	findings.SetComparison(f, "", actual, expected, "the transaction's decision")
 	found := append(c.entryDifferences(), barrierDifferences(c.tx.Commit, c.in.Ops)...)
 	if f.Class == NeverTried {
 		found = append(found, rowdiff.Lost("barrier (try row)"))
 	}
-	f.SetDifferences(found...)
+	findings.SetDifferences(f, found...)
 }
 
 func barrierDifferences(commit bool, ops map[string]string) (found []rowdiff.Difference) {

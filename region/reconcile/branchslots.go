@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/lockstep-tx/lockstep/region/protocol"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/findings"
 	"github.com/lockstep-tx/lockstep/region/rowdiff"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
@@ -33,13 +34,13 @@ func (r *Scanner) lostSlot(ctx context.Context, rep *ScanReport, region, name st
 	if record.Row == nil || !record.Sound || slot.Epoch(record.Row.DecisionEpoch) <= slot.FirstEpoch {
 		return nil, nil
 	}
-	f := &Finding{Class: RowMissing, Region: region, Participant: name, Gid: a.tx.Gid, Branch: a.b.ID, Account: account, Slot: a.tx.Slot, Scan: scanNotes{At: a.tx.At},
+	f := &Finding{Class: RowMissing, Region: region, Participant: name, Gid: a.tx.Gid, Branch: a.b.ID, Account: account, Slot: a.tx.Slot, Scan: findings.ScanNotes{At: a.tx.At},
 		Text: fmt.Sprintf("lockstep_touched does not list the branch under slot %d, so a handover would leave it behind", slot.Of(account))}
 	recorded := rowdiff.Missing
 	if len(in.Slots) > 0 {
 		recorded = fmt.Sprint(in.Slots[0])
 	}
-	f.SetDifferences(rowdiff.Of("lockstep_touched.slot", recorded, slot.Of(account)))
+	findings.SetDifferences(f, rowdiff.Of("lockstep_touched.slot", recorded, slot.Of(account)))
 	// If the slot has moved without the cancel, a repair in this region would hide that from later scans.
 	if home := r.Owners[slot.Of(account)].Region; home != region && in.Ops["cancel"] != "" {
 		there, _, err := r.facts(ctx, rep, r.Table.Named(name).Endpoints[home], []asked{*a})
@@ -56,7 +57,7 @@ func (r *Scanner) lostSlot(ctx context.Context, rep *ScanReport, region, name st
 			return f, nil
 		}
 	}
-	f.Propose("record the branch's slot again", map[string]string{"what": "slot", "gid": f.Gid, "branch": f.Branch, "account": account})
+	findings.Propose(f, "record the branch's slot again", map[string]string{"what": "slot", "gid": f.Gid, "branch": f.Branch, "account": account})
 	return f, nil
 }
 

@@ -4,47 +4,10 @@ import (
 	"crypto/sha256"
 	"encoding/json"
 	"fmt"
-	"slices"
-	"strconv"
 
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
-	"github.com/lockstep-tx/lockstep/region/rowdiff"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/findings"
 )
-
-// Comparison holds the two records of a finding, for display. Neither contains a payload.
-type Comparison struct {
-	// Actual is the record in the finding's region. It is null if that record is missing.
-	Actual   json.RawMessage `json:"actual"`
-	Expected json.RawMessage `json:"expected"`
-	// Source says where Expected comes from.
-	Source string `json:"source"`
-}
-
-// SetDifferences replaces the finding's differences.
-func (f *Finding) SetDifferences(found ...rowdiff.Difference) {
-	f.Differences = slices.Clone(found[:min(len(found), rowdiff.MaxListed)])
-}
-
-// Describe returns the finding's text with its differences.
-func (f *Finding) Describe() string {
-	if len(f.Differences) == 0 {
-		return f.Text
-	}
-	return f.Text + " [" + rowdiff.Join(f.Differences) + "]"
-}
-
-// SetComparison sets the finding's comparison, and its differences from that. A record that cannot be encoded is shown as the error.
-func (f *Finding) SetComparison(name string, actual, expected any, source string) {
-	encode := func(record any) json.RawMessage {
-		raw, err := json.Marshal(record)
-		if err != nil {
-			return strconv.AppendQuote(nil, err.Error())
-		}
-		return raw
-	}
-	f.Comparison = &Comparison{encode(actual), encode(expected), source}
-	f.SetDifferences(rowdiff.JSON(name, string(f.Comparison.Actual), string(f.Comparison.Expected))...)
-}
 
 // journalRecord leaves out a row's bodies. It returns nil for a missing row.
 func journalRecord(row *engine.Row) any {
@@ -71,12 +34,12 @@ func (all regionDigests) compareDigests(f *Finding, home string) {
 		return map[string]any{"valid": d.trusted(), "opening_checksum": d.Opening, "state_checksum": d.Settled, "postings_checksum": d.Posted}
 	}
 	if local != nil && local.Want != "" {
-		f.SetComparison("row", asJSON(local.Row), asJSON(local.Want), "the account's postings")
+		findings.SetComparison(f, "row", asJSON(local.Row), asJSON(local.Want), "the account's postings")
 	} else if from := all.source(f, home); from != "" {
-		f.SetComparison("lockstep_account", record(local), record(all[from][f.Account]), "region "+from)
+		findings.SetComparison(f, "lockstep_account", record(local), record(all[from][f.Account]), "region "+from)
 	}
 	if len(named) > 0 {
-		f.SetDifferences(named...)
+		findings.SetDifferences(f, named...)
 	}
 }
 

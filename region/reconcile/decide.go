@@ -6,72 +6,14 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/region/arbiter"
 	sender "github.com/lockstep-tx/lockstep/region/posting"
 	"github.com/lockstep-tx/lockstep/region/protocol"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/findings"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
-
-// What a person decides of a finding that has no authority.
-const (
-	// Accept: it stays as it is.
-	Accept = "accept"
-	// Confirm and Cancel: the branch is ended so at its participant.
-	Confirm = "confirm"
-	Cancel  = "cancel"
-	// Again: the repair that was refused, or has failed too often, is tried once more.
-	Again = "again"
-)
-
-// Decision is what a person decided of a quarantined finding.
-type Decision struct {
-	What   string `json:"what"` // accept, confirm, cancel or again
-	Reason string `json:"reason"`
-	Who    string `json:"who"`
-	At     int64  `json:"at"` // unix ms
-}
-
-// Options are what a person may decide of a finding; none where it is not quarantined.
-func (f *Finding) Options() []string {
-	switch {
-	case f.Rest != "" && f.Stands(): // the others are decided when they are listed
-		return []string{Accept}
-	case f.Status != Quarantined:
-		return nil
-	case f.Repair != "" && f.decided() == "":
-		return []string{Accept, Again}
-	case f.Repair != "":
-		return []string{Accept, Again, f.decided()}
-	case f.Class == Unreplicated && isMend(f.Evidence):
-		return []string{Accept, Cancel}
-	case f.wasPosted():
-		return []string{Accept} // what it moved is evened out by a payment
-	case f.decided() != "":
-		return []string{Accept, f.decided()}
-	case f.Class == NeverTried, f.Class == LostConfirm, f.Class == SetBack && f.Branch != "":
-		return []string{Accept, Confirm}
-	case f.Class == LostCancel && f.Repair == "":
-		return []string{Accept, Cancel}
-	case f.Unproven && f.lostEffect() != "":
-		return []string{Accept, f.lostEffect()}
-	case f.Class == PhantomHold:
-		return []string{Accept, Cancel} // no barrier knows its try: a confirm would post what nobody has checked
-	case (f.Class == TxMissing || f.Class == StatusFlipped) && f.ofHold():
-		return []string{Accept, Confirm, Cancel}
-	}
-	return []string{Accept}
-}
-
-// Allows is nil where what is among the finding's Options; else the error names those.
-func (f *Finding) Allows(what string) error {
-	if !slices.Contains(f.Options(), what) {
-		return fmt.Errorf("finding %s of class %s is %s: of %q nothing can be decided; possible: %v", f.ID, f.Class, f.Status, what, f.Options())
-	}
-	return nil
-}
 
 // Decide does what a person has decided of a quarantined finding, and writes it down. It may be repeated after an error.
 func (r *Repairer) Decide(ctx context.Context, a *arbiter.Arbiter, f *Finding, d Decision) error {
@@ -88,7 +30,7 @@ func (r *Repairer) Decide(ctx context.Context, a *arbiter.Arbiter, f *Finding, d
 	case f.Class == Unreplicated:
 		status = Repaired
 		outcome, err = r.removeUnreplicated(ctx, f)
-	case f.decided() != "":
+	case findings.Decided(f) != "":
 		status = Repaired
 		outcome, err = r.end(ctx, f, d.What)
 	case f.Class == NeverTried, f.Class == SetBack, f.Class == LostConfirm, f.Class == LostCancel:
@@ -104,19 +46,19 @@ func (r *Repairer) Decide(ctx context.Context, a *arbiter.Arbiter, f *Finding, d
 	f.Decision = &d
 	if err != nil {
 		f.Outcome = "not done: " + err.Error()
-		return errors.Join(err, f.put(ctx, a))
+		return errors.Join(err, findings.Put(ctx, f, a))
 	}
 	f.Status, f.Outcome = status, outcome
 	if status == Repaired {
 		f.RepairedMillis = time.Now().UnixMilli()
 	}
-	return f.put(ctx, a)
+	return findings.Put(ctx, f, a)
 }
 
 // asDecided makes the call that the record's decision asks for: of a commit that was never tried, or of an abort that may still hold.
 func (r *Repairer) asDecided(ctx context.Context, f *Finding) (string, error) {
 	var e struct {
-		Resend resend `json:"resend"`
+		Resend findings.Resend `json:"resend"`
 	}
 	if err := json.Unmarshal(f.Evidence, &e); err != nil {
 		return "", fmt.Errorf("the finding's evidence: %w", err)
@@ -145,7 +87,7 @@ func (r *Repairer) end(ctx context.Context, f *Finding, op string) (string, erro
 	if err := r.runner().Send(ctx, record, sender.Finish); err != nil {
 		return "", repairError(err)
 	}
-	evidence, err := json.Marshal(restore{Gid: f.Gid, Branch: f.Branch, Op: op, What: "effect"})
+	evidence, err := json.Marshal(findings.Restore{Gid: f.Gid, Branch: f.Branch, Op: op, What: "effect"})
 	if err != nil {
 		return "", err
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/region/journal"
 	"github.com/lockstep-tx/lockstep/region/protocol"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/findings"
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/messages"
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/remote"
 	"github.com/lockstep-tx/lockstep/region/rowdiff"
@@ -190,7 +191,7 @@ func (r *Scanner) Scan(ctx context.Context, from, to int64, how pass, paced pace
 func (rep *ScanReport) distinct() {
 	seen := map[string]bool{}
 	for i := range rep.Findings {
-		rep.Findings[i].identify()
+		findings.Identify(&rep.Findings[i])
 	}
 	rep.Findings = slices.DeleteFunc(rep.Findings, func(f Finding) bool {
 		was := seen[f.ID]
@@ -381,13 +382,13 @@ func (r *Scanner) differ(ctx context.Context, rep *ScanReport, heads map[string]
 		case h.Seq < other.Row.Finish.Seq && !arrived():
 			return r.onItsWay(rep, region, origin, other.Row, h.Seq), nil
 		}
-		f := &Finding{Class: EventMissing, Region: region, Gid: gid, Slot: other.Row.Slot, Scan: scanNotes{At: other.Row.FinishedAt},
+		f := &Finding{Class: EventMissing, Region: region, Gid: gid, Slot: other.Row.Slot, Scan: findings.ScanNotes{At: other.Row.FinishedAt},
 			Text: fmt.Sprintf("%s has passed event %d of %s in slot %d and has no record of it", region, other.Row.Finish.Seq, r.RegionName(origin), other.Row.Slot)}
-		f.SetComparison("journal", nil, journalRecord(other.Row), "region "+[]string{a, b}[1-i])
+		findings.SetComparison(f, "journal", nil, journalRecord(other.Row), "region "+[]string{a, b}[1-i])
 		if r.RegionName(origin) == region {
 			f.Class, f.Text = TxMissing, fmt.Sprintf("%s has finished transaction %s as its event %d of slot %d, which %s has, and has no record of it", region, gid, other.Row.Finish.Seq, other.Row.Slot, []string{a, b}[1-i])
 		}
-		return f, f.restoredFrom(other, []string{a, b}[1-i])
+		return f, restoredFrom(f, other, []string{a, b}[1-i])
 	}
 	if rows[0].Row == nil || rows[1].Row == nil {
 		return nil, nil // trimmed meanwhile
@@ -396,19 +397,19 @@ func (r *Scanner) differ(ctx context.Context, rep *ScanReport, heads map[string]
 		rep.open(rows[0].Row.FinishedAt) // it has arrived since the fingerprints were taken
 		return nil, nil
 	}
-	f := &Finding{Class: differing(rows[0].Row, rows[1].Row), Gid: gid, Slot: slot.Of(gid), Scan: scanNotes{At: max(rows[0].Row.FinishedAt, rows[1].Row.FinishedAt)}}
+	f := &Finding{Class: differing(rows[0].Row, rows[1].Row), Gid: gid, Slot: slot.Of(gid), Scan: findings.ScanNotes{At: max(rows[0].Row.FinishedAt, rows[1].Row.FinishedAt)}}
 	switch {
 	case rows[0].Sound && !rows[1].Sound:
 		f.Region, f.Text = b, fmt.Sprintf("%s's record does not continue its chain, %s's does", b, a)
-		f.SetComparison("journal", journalRecord(rows[1].Row), journalRecord(rows[0].Row), "region "+a)
-		return f, f.restoredFrom(rows[0], a)
+		findings.SetComparison(f, "journal", journalRecord(rows[1].Row), journalRecord(rows[0].Row), "region "+a)
+		return f, restoredFrom(f, rows[0], a)
 	case rows[1].Sound && !rows[0].Sound:
 		f.Region, f.Text = a, fmt.Sprintf("%s's record does not continue its chain, %s's does", a, b)
-		f.SetComparison("journal", journalRecord(rows[0].Row), journalRecord(rows[1].Row), "region "+b)
-		return f, f.restoredFrom(rows[1], b)
+		findings.SetComparison(f, "journal", journalRecord(rows[0].Row), journalRecord(rows[1].Row), "region "+b)
+		return f, restoredFrom(f, rows[1], b)
 	}
 	f.Region, f.Text = a+" or "+b, fmt.Sprintf("the records in %s and %s differ, and the chain proves neither", a, b)
-	f.SetComparison("journal", journalRecord(rows[0].Row), journalRecord(rows[1].Row), "region "+b)
+	findings.SetComparison(f, "journal", journalRecord(rows[0].Row), journalRecord(rows[1].Row), "region "+b)
 	return f, nil
 }
 
@@ -419,16 +420,9 @@ func (r *Scanner) onItsWay(rep *ScanReport, region string, origin int, row *engi
 	}
 	f := &Finding{Class: Stale, Region: region, Slot: row.Slot,
 		Text: fmt.Sprintf("%s has finished event %d of slot %d at %d, and %s still stands at event %d", r.RegionName(origin), row.Finish.Seq, row.Slot, row.FinishedAt, region, has)}
-	f.SetDifferences(rowdiff.Of("last event of "+r.RegionName(origin), has, fmt.Sprint("at least ", row.Finish.Seq)))
-	f.Propose("resume the slot if it is stopped", resume{Origin: r.RegionName(origin), Slot: row.Slot, Gid: string(row.Gid)})
+	findings.SetDifferences(f, rowdiff.Of("last event of "+r.RegionName(origin), has, fmt.Sprint("at least ", row.Finish.Seq)))
+	findings.Propose(f, "resume the slot if it is stopped", findings.Resume{Origin: r.RegionName(origin), Slot: row.Slot, Gid: string(row.Gid)})
 	return f
-}
-
-// resume is the evidence of a slot that does not go on.
-type resume struct {
-	Origin string `json:"origin"`
-	Slot   int    `json:"slot"`
-	Gid    string `json:"gid"` // of the transaction that has not come
 }
 
 // differing names how two records of a transaction differ.
@@ -443,7 +437,7 @@ func differing(a, b *engine.Row) Class {
 }
 
 // restoredFrom makes the sound record the finding's repair; one that is not sound is no authority.
-func (f *Finding) restoredFrom(row RowAnswer, region string) error {
+func restoredFrom(f *Finding, row RowAnswer, region string) error {
 	if !row.Sound {
 		return nil
 	}

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/lockstep-tx/lockstep/region/protocol"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/findings"
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/messages"
 	"github.com/lockstep-tx/lockstep/region/rowdiff"
 )
@@ -64,17 +65,6 @@ func (d *accountDigest) trusted() bool { return d != nil && !d.Unrecorded && !d.
 // notOpen reports whether the account has neither a record nor entries.
 func (d *accountDigest) notOpen() bool { return d == nil || d.Unopened }
 
-// accountRepair is the evidence of a finding and the request to /lockstep/mend.
-type accountRepair struct {
-	Do      string `json:"do"`
-	Account string `json:"account"`
-	// Transfer limits the repair to one transfer of a ledger.
-	Transfer string `json:"transfer,omitempty"`
-	// From is the region to import from. Source is its export, which is fetched at the time of the repair.
-	From   string          `json:"from,omitempty"`
-	Source json.RawMessage `json:"source,omitempty"`
-}
-
 // regionDigests holds digests by region and account.
 type regionDigests map[string]map[string]*accountDigest
 
@@ -100,7 +90,7 @@ func (all regionDigests) judge(f *Finding, home string, explained bool) string {
 	local, source := all[f.Region][f.Account], all[from][f.Account]
 	importing := func(problem string) string {
 		if source != nil {
-			f.Propose("rebuild the account from its record in "+from, accountRepair{Do: "import", Account: f.Account, From: from})
+			findings.Propose(f, "rebuild the account from its record in "+from, findings.AccountRepair{Do: "import", Account: f.Account, From: from})
 		}
 		return problem
 	}
@@ -109,7 +99,7 @@ func (all regionDigests) judge(f *Finding, home string, explained bool) string {
 		if local != nil {
 			has = local.Postings
 		}
-		f.SetDifferences(rowdiff.Of("lockstep_account (postings)", has, fmt.Sprint("at least ", all[region][f.Account].Folds)))
+		findings.SetDifferences(f, rowdiff.Of("lockstep_account (postings)", has, fmt.Sprint("at least ", all[region][f.Account].Folds)))
 		return "lacks postings that " + region + " has already compacted; run lockstep participant recover " + f.Participant + " --region " + f.Region + " --force"
 	}
 	if local.otherType(source) {
@@ -118,7 +108,7 @@ func (all regionDigests) judge(f *Finding, home string, explained bool) string {
 	if local == nil {
 		for _, region := range slices.Sorted(maps.Keys(all)) {
 			if peer := all[region][f.Account]; peer.trusted() && !peer.OpenOnUse {
-				f.SetDifferences(rowdiff.Lost("lockstep_account (row)"))
+				findings.SetDifferences(f, rowdiff.Lost("lockstep_account (row)"))
 				return importing("is not open, but it is open in " + region)
 			}
 		}
@@ -126,33 +116,33 @@ func (all regionDigests) judge(f *Finding, home string, explained bool) string {
 	}
 	switch {
 	case local.Unrecorded:
-		f.SetDifferences(local.Differences["record"]...)
+		findings.SetDifferences(f, local.Differences["record"]...)
 		return importing("has no valid record in lockstep_account: it was never opened, or the record, or both the row and the entries that it refers to, were altered")
 	case source != nil && local.Opening != source.Opening && local.Closed == source.Closed: // Closing erases part of the opening.
-		f.SetDifferences(rowdiff.Of("opening state (checksum)", local.Opening, source.Opening))
+		findings.SetDifferences(f, rowdiff.Of("opening state (checksum)", local.Opening, source.Opening))
 		return importing("was opened with a different state than in its home, " + from)
 	case source != nil && local.Posted == source.Posted && (local.Settled != source.Settled || local.EntriesDiffer):
-		if f.SetDifferences(local.Differences["entries"]...); local.Settled != source.Settled {
-			f.SetDifferences(rowdiff.Of("state (checksum)", local.Settled, source.Settled))
+		if findings.SetDifferences(f, local.Differences["entries"]...); local.Settled != source.Settled {
+			findings.SetDifferences(f, rowdiff.Of("state (checksum)", local.Settled, source.Settled))
 		}
 		return importing("has the same postings as its home, " + from + ", but a different state")
 	case local.Want != "":
-		f.SetDifferences(local.Differences["row"]...)
-		f.Propose("rewrite the row from the account's record", accountRepair{Do: "row", Account: f.Account})
+		findings.SetDifferences(f, local.Differences["row"]...)
+		findings.Propose(f, "rewrite the row from the account's record", findings.AccountRepair{Do: "row", Account: f.Account})
 		f.Facts = "the row differs from the record"
 		if local.Row == "" {
 			return fmt.Sprintf("has no row; it should be %.300s", local.Want)
 		}
 		return fmt.Sprintf("is %.300s; it should be %.300s", local.Row, local.Want)
 	case local.CheckpointDiffers:
-		f.SetDifferences(local.Differences["checkpoint"]...)
-		f.Propose("rewrite the checkpoint from the account's record", accountRepair{Do: "row", Account: f.Account})
+		findings.SetDifferences(f, local.Differences["checkpoint"]...)
+		findings.Propose(f, "rewrite the checkpoint from the account's record", findings.AccountRepair{Do: "row", Account: f.Account})
 		return "has a missing or altered row in lockstep_checkpoint"
 	case local.EntriesDiffer && !explained:
-		f.SetDifferences(local.Differences["entries"]...)
+		findings.SetDifferences(f, local.Differences["entries"]...)
 		return "has missing or altered rows in lockstep_entry; scan with a longer --since to restore them from the journal"
 	case len(local.Damaged) > 0:
-		f.SetDifferences(local.Differences["entry"]...)
+		findings.SetDifferences(f, local.Differences["entry"]...)
 		f.Class = PhantomEntry
 		return fmt.Sprintf("has an invalid row in lockstep_entry for branch %s of %s; review it, and delete it if no such transaction exists", local.Damaged[0].Branch, local.Damaged[0].Gid)
 	}
@@ -161,7 +151,7 @@ func (all regionDigests) judge(f *Finding, home string, explained bool) string {
 
 // mendAccount sends a finding's repair to its participant. For an import it first fetches the source's current record.
 func (r *Repairer) mendAccount(ctx context.Context, f *Finding) (string, error) {
-	var order accountRepair
+	var order findings.AccountRepair
 	if err := json.Unmarshal(f.Evidence, &order); err != nil {
 		return "", fmt.Errorf("the finding's evidence: %w", err)
 	}
@@ -177,7 +167,7 @@ func (r *Repairer) mendAccount(ctx context.Context, f *Finding) (string, error) 
 	default:
 		return r.atParticipant(ctx, f, protocol.Mend)
 	}
-	send := func(region string, request accountRepair) (_ string, err error) {
+	send := func(region string, request findings.AccountRepair) (_ string, err error) {
 		at := *f
 		at.Region = region
 		if at.Evidence, err = json.Marshal(request); err != nil {
@@ -185,7 +175,7 @@ func (r *Repairer) mendAccount(ctx context.Context, f *Finding) (string, error) 
 		}
 		return r.atParticipant(ctx, &at, protocol.Mend)
 	}
-	source, err := send(order.From, accountRepair{Do: "export", Account: order.Account, Transfer: order.Transfer})
+	source, err := send(order.From, findings.AccountRepair{Do: "export", Account: order.Account, Transfer: order.Transfer})
 	if err != nil {
 		return "", fmt.Errorf("read account %s in %s: %w", order.Account, order.From, err)
 	}

@@ -9,14 +9,10 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/region/arbiter"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/findings"
 )
 
-// unapplied is the evidence of effects that were not applied: when their transaction finished, unix ms.
-type unapplied struct {
-	At int64 `json:"at"`
-}
-
-// This section ends findings that end by themselves: a region that did not go on (D19) goes on when what kept it is gone, a lost call
+// This file ends findings that end by themselves: a region that did not go on (D19) goes on when what kept it is gone, a lost call
 // comes after all, somebody sets right what was wrong; and no later window has what was found.
 
 // cameOutcome is what becomes of a finding that has ended by itself.
@@ -46,7 +42,7 @@ func (r *Scanner) Ended(ctx context.Context, a *arbiter.Arbiter, at time.Time) (
 			if over, err = r.came(ctx, f); err != nil {
 				return ended, fmt.Errorf("finding %s of %s: %w", f.ID, f.Region, err)
 			}
-		} else if r.looked.found != nil || f.ofAccounts() && f.Branch == "" { // An account's recheck makes no request.
+		} else if r.looked.found != nil || ofAccounts(f) && f.Branch == "" { // An account's recheck makes no request.
 			over, outcome = !r.looked.found[f.ID] && r.overNow(ctx, f), overOutcome
 		} else if asked < askedAgainMax {
 			asked++
@@ -61,7 +57,7 @@ func (r *Scanner) Ended(ctx context.Context, a *arbiter.Arbiter, at time.Time) (
 			}
 		}
 		f.Status, f.Outcome, f.RepairedMillis = Repaired, outcome, at.UnixMilli()
-		if err := f.put(ctx, a); errors.Is(err, arbiter.ErrChanged) {
+		if err := findings.Put(ctx, f, a); errors.Is(err, arbiter.ErrChanged) {
 			continue // somebody repairs it, or decides, at this moment
 		} else if err != nil {
 			return ended, err
@@ -74,8 +70,8 @@ func (r *Scanner) Ended(ctx context.Context, a *arbiter.Arbiter, at time.Time) (
 // came asks a region again for what it lacked.
 func (r *Scanner) came(ctx context.Context, f *Finding) (bool, error) {
 	var none ScanReport
-	var e resume
-	var u unapplied
+	var e findings.Resume
+	var u findings.Unapplied
 	if err := json.Unmarshal(f.Evidence, &e); err != nil {
 		return false, fmt.Errorf("the finding's evidence: %w", err)
 	}

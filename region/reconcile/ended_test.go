@@ -16,6 +16,7 @@ import (
 	"github.com/lockstep-tx/lockstep/region/arbiter/arbitertest"
 	"github.com/lockstep-tx/lockstep/region/protocol"
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/drifttest"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/findings"
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/messages"
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/remote"
 	"github.com/lockstep-tx/lockstep/region/registry"
@@ -31,13 +32,13 @@ func TestARepairThatFailsEverAgainWaitsForAPerson(t *testing.T) {
 	r := &Reconciler{Ask: drifttest.Answers{}, Regions: []string{"east"}, Table: drifttest.LedgerAt(srv.URL), Owners: &slot.Map{}}
 	for try := 1; ; try++ {
 		f := Finding{Class: LegAltered, Region: "east", Gid: "g", Branch: "b", Participant: "ledger", Text: "500, not 400"}
-		f.Propose("set the legs right", map[string]string{"do": "legs"})
+		findings.Propose(&f, "set the legs right", map[string]string{"do": "legs"})
 		list, err := Save(t.Context(), a, []Finding{f}, time.UnixMilli(drifttest.Base))
 		if err != nil {
 			t.Fatal(err)
 		}
 		if list[0].Status == Quarantined {
-			if try != MaxFailures+1 {
+			if try != findings.MaxFailures+1 {
 				t.Errorf("given up after %d tries", try-1)
 			}
 			status = http.StatusOK
@@ -46,7 +47,7 @@ func TestARepairThatFailsEverAgainWaitsForAPerson(t *testing.T) {
 			}
 			return
 		}
-		if err := r.Apply(t.Context(), a, &list[0], time.UnixMilli(drifttest.Base)); err == nil || try > MaxFailures {
+		if err := r.Apply(t.Context(), a, &list[0], time.UnixMilli(drifttest.Base)); err == nil || try > findings.MaxFailures {
 			t.Fatalf("try %d: %v", try, err)
 		}
 	}
@@ -63,7 +64,7 @@ func TestARepairThatIsRefusedTwiceWaitsForAPerson(t *testing.T) {
 	found := func(text string) *Finding {
 		t.Helper()
 		f := Finding{Class: LegAltered, Region: "east", Gid: "g", Branch: "b", Participant: "ledger", Text: text}
-		f.Propose("set the legs right", map[string]string{"do": "legs", "text": "<1>"})
+		findings.Propose(&f, "set the legs right", map[string]string{"do": "legs", "text": "<1>"})
 		list, err := Save(t.Context(), a, []Finding{f}, time.UnixMilli(drifttest.Base))
 		if err != nil || len(list) != 1 {
 			t.Fatalf("%+v, %v", list, err)

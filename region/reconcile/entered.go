@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/lockstep-tx/lockstep/region/protocol"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/findings"
 	"github.com/lockstep-tx/lockstep/region/rowdiff"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
@@ -59,18 +60,18 @@ func (t *alteredTransfer) finding(region, name string) *Finding {
 	f := &Finding{Class: LegAltered, Region: region, Gid: t.Gid, Branch: t.Branch, Participant: name, Slot: slot.Of(t.Gid),
 		Text: fmt.Sprintf("transfer %s and its entries are not what was tried, by the digest of that time; what was tried is not known any more", t.ID)}
 	if t.Want == nil {
-		f.SetDifferences(rowdiff.Of("transfer "+t.ID+" (amount, currency and accounts)", "changed", "those that the try's digest covers"))
-		f.Propose("", t)
+		findings.SetDifferences(f, rowdiff.Of("transfer "+t.ID+" (amount, currency and accounts)", "changed", "those that the try's digest covers"))
+		findings.Propose(f, "", t)
 		return f
 	}
 	f.Class, f.Account = WrongAccount, t.Want.Account
 	f.Text = fmt.Sprintf("the digest of its try proves that transfer %s %s; the books have it on %s", t.ID, t.Want, t.Now)
-	f.SetDifferences(rowdiff.Of("transfer.account", t.Now, t.Want.Account))
+	findings.SetDifferences(f, rowdiff.Of("transfer.account", t.Now, t.Want.Account))
 	f.Scan.Shifts = shifts(&protocol.Books{Entries: []protocol.Effect{{Account: t.Now, Amount: t.Want.Amount, Debit: t.Want.Debit}}}, *t.Want)
 	if t.Legs > 1 {
-		f.Propose("", t)
+		findings.Propose(f, "", t)
 		return f
 	}
-	f.Propose("set the transfer and its entries to what the try's digest proves", mend{Do: "legs", Gid: t.Gid, Branch: t.Branch, Want: []protocol.Effect{*t.Want}})
+	findings.Propose(f, "set the transfer and its entries to what the try's digest proves", findings.Mend{Do: "legs", Gid: t.Gid, Branch: t.Branch, Want: []protocol.Effect{*t.Want}})
 	return f
 }

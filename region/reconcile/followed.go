@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/findings"
 	"github.com/lockstep-tx/lockstep/region/rowdiff"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
@@ -96,7 +97,7 @@ func (r *Scanner) reportLacking(ctx context.Context, rep *ScanReport, name strin
 		if _, asked := caughtUp[f.Region]; !asked { // A new region may still be applying older transactions.
 			caughtUp[f.Region] = s.caughtUp(ctx, f.Region)
 		}
-		if room > 0 && caughtUp[f.Region] && !slices.ContainsFunc(slices.Concat(byAccount[at.account], byAccount[""]), func(known *Finding) bool { return f.mayFollowFrom(known) }) {
+		if room > 0 && caughtUp[f.Region] && !slices.ContainsFunc(slices.Concat(byAccount[at.account], byAccount[""]), func(known *Finding) bool { return mayFollowFrom(f, known) }) {
 			rep.Findings = append(rep.Findings, *f)
 			room--
 		}
@@ -136,8 +137,8 @@ func (d *difference) finding(name string, at replicaOf, home string) *Finding {
 		f.Region, has, peerHas, peer = home, peerHas, has, at.region
 	}
 	f.Text = fmt.Sprintf("account %s in %s lacks postings that %s has, and replication will not deliver them; its home is %s. `lockstep drift run` may find a repair", at.account, f.Region, peer, home)
-	if f.SetDifferences(rowdiff.Of("lockstep_account (postings)", has, peerHas)); has == peerHas {
-		f.SetDifferences(rowdiff.Of("postings (checksum)", d.posted, d.atHome[len(d.atHome)-1].posted))
+	if findings.SetDifferences(f, rowdiff.Of("lockstep_account (postings)", has, peerHas)); has == peerHas {
+		findings.SetDifferences(f, rowdiff.Of("postings (checksum)", d.posted, d.atHome[len(d.atHome)-1].posted))
 	}
 	return f
 }
@@ -150,7 +151,7 @@ func (d *difference) isAccepted(f *Finding, ofAccount []*Finding) bool {
 		case known.Status != Accepted:
 		case known.Facts == f.Facts:
 			return true
-		case known.Branch != "" && (d.postings == d.atLeast || known.explainsShortfallIn(f.Region)):
+		case known.Branch != "" && (d.postings == d.atLeast || explainsShortfallIn(known, f.Region)):
 			unexplained--
 		}
 	}
@@ -158,7 +159,7 @@ func (d *difference) isAccepted(f *Finding, ofAccount []*Finding) bool {
 }
 
 // explainsShortfallIn reports whether f is about a posting that a region lacks, or that only another region has.
-func (f *Finding) explainsShortfallIn(region string) bool {
+func explainsShortfallIn(f *Finding, region string) bool {
 	if f.Region == region {
 		return slices.Contains([]Class{LostConfirm, EffectMissing, NeverTried}, f.Class)
 	}
@@ -166,7 +167,7 @@ func (f *Finding) explainsShortfallIn(region string) bool {
 }
 
 // mayFollowFrom reports whether an unresolved finding of f's account, or of its whole database, may explain its shortfall.
-func (f *Finding) mayFollowFrom(known *Finding) bool {
+func mayFollowFrom(f *Finding, known *Finding) bool {
 	return known.Stands() && (known.Account != "" || known.Region == f.Region && (known.Class == SetBack || known.Rest != ""))
 }
 

@@ -2,10 +2,10 @@ package reconcile
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"slices"
 
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/findings"
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/messages"
 	"github.com/lockstep-tx/lockstep/region/rowdiff"
 )
@@ -15,17 +15,6 @@ import (
 
 // slotsAtOnce bounds the slots of one question: where a subscriber is gone for long, each may have thousands of transactions open.
 const slotsAtOnce = 64
-
-// undriven is the evidence of a transaction that nobody drives.
-type undriven struct {
-	Undriven string `json:"undriven"` // how it was decided: commit or abort
-}
-
-// ofUndriven says whether a finding is of such a transaction.
-func (f *Finding) ofUndriven() bool {
-	var u undriven
-	return json.Unmarshal(f.Evidence, &u) == nil && u.Undriven != ""
-}
 
 // FindUndriven asks each region for what nobody drives in its slots.
 func (r *Scanner) FindUndriven(ctx context.Context, rep *ScanReport) {
@@ -62,7 +51,7 @@ func (r *Scanner) forgottenIn(ctx context.Context, rep *ScanReport, region strin
 	}
 	held := map[string]bool{}
 	for i := range rep.Findings {
-		if f := &rep.Findings[i]; f.ofHold() {
+		if f := &rep.Findings[i]; findings.OfHold(f) {
 			held[f.Gid] = true
 		}
 	}
@@ -91,15 +80,15 @@ func (r *Scanner) forgot(ctx context.Context, rep *ScanReport, region, gid strin
 	if row.Row == nil || row.Row.Finish.Seq > 0 {
 		return nil // it has ended meanwhile
 	}
-	decided := DecisionName(row.Row.Phase.Commit())
+	decided := findings.DecisionName(row.Row.Phase.Commit())
 	f := Finding{Class: class, Region: region, Gid: gid, Slot: row.Row.Slot,
 		Text: fmt.Sprintf("transaction %s was decided (%s) at %d, has not ended, and nobody drives it: %s", gid, decided, row.Row.DecidedAt, why)}
-	f.SetDifferences(rowdiff.Of("record in etcd", why, "one that continues the "+decided))
+	findings.SetDifferences(&f, rowdiff.Of("record in etcd", why, "one that continues the "+decided))
 	repair := ""
 	if row.Sound {
 		repair = putBack
 	}
-	f.Propose(repair, undriven{decided})
+	findings.Propose(&f, repair, findings.Undriven{Undriven: decided})
 	rep.Findings = append(rep.Findings, f)
 	return nil
 }

@@ -11,34 +11,13 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/region/protocol"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/findings"
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/messages"
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/remote"
-	"github.com/lockstep-tx/lockstep/region/rowdiff"
-	"github.com/lockstep-tx/lockstep/region/slot"
 )
-
-// openHold is a hold that nobody has ended, as a participant tells it.
-type openHold struct {
-	ID     string `json:"id"`
-	Gid    string `json:"gid"`
-	Branch string `json:"branch"`
-	protocol.Effect
-	Since int64 `json:"since"`
-	Tried bool  `json:"tried"`
-	// Posted: it is not open any more, and Since is when it was posted.
-	Posted bool `json:"posted,omitempty"`
-	// Decided is how its transaction was decided, commit or abort, where nobody ends it as decided; "" where that is not known.
-	Decided string `json:"decided,omitempty"`
-}
 
 // openHolds stands for no time from which on holds were posted.
 const openHolds = -1
-
-// wasPosted says whether a finding is of a hold that was posted.
-func (f *Finding) wasPosted() bool {
-	var h openHold
-	return json.Unmarshal(f.Evidence, &h) == nil && h.Posted
-}
 
 // holds looks for holds of transactions that nobody knows, made before a time: open ones, or, where postedFrom is a time, those
 // posted from then on; seen are gids that need not be asked for. A coordinator that has lost the transaction and a hold that nobody asked for look alike from here: neither
@@ -63,7 +42,7 @@ func (r *Scanner) holds(ctx context.Context, rep *ScanReport, region, name, endp
 		if err != nil {
 			return err
 		}
-		var page []openHold
+		var page []findings.OpenHold
 		if err := json.Unmarshal(raw, &page); err != nil {
 			return err
 		}
@@ -82,7 +61,7 @@ func (r *Scanner) holds(ctx context.Context, rep *ScanReport, region, name, endp
 				return err
 			}
 		}
-		page = slices.DeleteFunc(page, func(h openHold) bool { return seen.has(h.Gid) })
+		page = slices.DeleteFunc(page, func(h findings.OpenHold) bool { return seen.has(h.Gid) })
 		if err := r.unknownHolds(ctx, rep, region, name, postedFrom, page); err != nil {
 			return err
 		}
@@ -121,7 +100,7 @@ func (r *Scanner) postedAreKnown(ctx context.Context, rep *ScanReport, name, end
 func idsOf(list []Finding) map[string]bool {
 	ids := map[string]bool{}
 	for i := range list {
-		var h openHold
+		var h findings.OpenHold
 		if json.Unmarshal(list[i].Evidence, &h) == nil { // it was just made of one
 			ids[h.ID] = true
 		}
@@ -154,7 +133,7 @@ func (r *Scanner) standing(ctx context.Context, rep *ScanReport, gids []string, 
 	return known, err
 }
 
-func (r *Scanner) unknownHolds(ctx context.Context, rep *ScanReport, region, name string, postedFrom int64, page []openHold) error {
+func (r *Scanner) unknownHolds(ctx context.Context, rep *ScanReport, region, name string, postedFrom int64, page []findings.OpenHold) error {
 	var gids []string
 	if len(page) == 0 {
 		return nil
@@ -185,7 +164,7 @@ func (r *Scanner) unknownHolds(ctx context.Context, rep *ScanReport, region, nam
 		if known[h.Gid] != "" {
 			continue
 		}
-		f := h.finding(PhantomHold, region, name)
+		f := h.Finding(PhantomHold, region, name)
 		if f.Text = "no barrier row of its try: nobody has asked for it in the ordinary way"; h.Tried {
 			f.Class, f.Text = TxMissing, "and the barrier has its try: either the coordinator has lost the transaction, or both were forged"
 		}
@@ -194,20 +173,8 @@ func (r *Scanner) unknownHolds(ctx context.Context, rep *ScanReport, region, nam
 			how = "posted at"
 		}
 		f.Text = fmt.Sprintf("hold %s %s, %s %d, is of a transaction that no region has ever heard of; %s", h.ID, h.Effect, how, h.Since, f.Text)
-		f.guess()
+		guess(f)
 		rep.Findings = append(rep.Findings, *f)
 	}
 	return nil
-}
-
-// finding is one of a hold, with the hold as its evidence.
-func (h *openHold) finding(class Class, region, participant string) *Finding {
-	f := &Finding{Class: class, Region: region, Gid: h.Gid, Branch: h.Branch, Participant: participant, Account: h.Account, Slot: slot.Of(h.Gid)}
-	if class == PhantomHold || h.Decided == "" {
-		f.SetDifferences(rowdiff.Of("the branch's record in the journal", rowdiff.Missing, "one that "+h.String()))
-	} else {
-		f.SetDifferences(rowdiff.Of("entry.state", "pending", map[string]string{"commit": "posted", "abort": "voided"}[h.Decided]))
-	}
-	f.Evidence, _ = json.Marshal(h) // texts and numbers
-	return f
 }

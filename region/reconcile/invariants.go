@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/findings"
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/messages"
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/remote"
 	"github.com/lockstep-tx/lockstep/region/registry"
@@ -81,7 +82,7 @@ func (s *stateScan) checkInvariants(ctx context.Context, regions []string) error
 		}
 		for _, v := range violations(first, second) {
 			f := Finding{Class: Invariant, Region: regions[0], Participant: s.name, Account: v.Account, Text: v.Text, Facts: v.Facts, Differences: v.Differences}
-			f.identify()
+			findings.Identify(&f)
 			suspected[f.Account] = true
 			s.rep.Findings = append(s.rep.Findings, f)
 		}
@@ -144,7 +145,7 @@ func violations(first, second *reading) (found []Finding) {
 					largest = excess
 					f.Facts = strconv.FormatInt(excess, 10)
 					f.Text = fmt.Sprintf("%s do not add up: the total of %s exceeds that of %s by at least %d", name, high, low, excess)
-					f.SetDifferences(rowdiff.Of("total of "+high, first.Equations[name][high].Posted, fmt.Sprintf("at most %d, as of %s", limit.Posted+limit.Pending, low)))
+					findings.SetDifferences(&f, rowdiff.Of("total of "+high, first.Equations[name][high].Posted, fmt.Sprintf("at most %d, as of %s", limit.Posted+limit.Pending, low)))
 				}
 			}
 		}
@@ -158,14 +159,4 @@ func violations(first, second *reading) (found []Finding) {
 		}
 	}
 	return found
-}
-
-// withinAccepted reports whether an equation's excess is at most the accepted one. Under load, each scan proves another part of it.
-func (f *Finding) withinAccepted(was *Finding) bool {
-	if f.Class != Invariant || was.Status != Accepted {
-		return false
-	}
-	now, nowErr := strconv.ParseInt(f.Facts, 10, 64)
-	accepted, acceptedErr := strconv.ParseInt(was.Facts, 10, 64)
-	return nowErr == nil && acceptedErr == nil && now <= accepted
 }

@@ -61,12 +61,3 @@ func serveReadings(t *testing.T, firstSlot int, readings []reading) string {
 	t.Cleanup(server.Close)
 	return server.URL
 }
-
-func TestAnAcceptedExcessReopensOnlyIfItGrows(t *testing.T) {
-	for excess, want := range map[string]Status{"9": Accepted, "31": Quarantined} {
-		f := Finding{Class: Invariant, Status: Quarantined, Facts: excess}
-		if f.goesOn(&Finding{Class: Invariant, Status: Accepted, Facts: "30"}); f.Status != want {
-			t.Errorf("an excess of %s is %s", excess, f.Status)
-		}
-	}
-}

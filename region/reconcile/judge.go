@@ -6,6 +6,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/region/plans"
 	"github.com/lockstep-tx/lockstep/region/protocol"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/findings"
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/messages"
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/remote"
 )
@@ -52,7 +53,7 @@ func (r *Scanner) judge(region, name string, a *asked, in *protocol.Inspected, w
 	}
 	c := &branchCase{asked: a, in: in, want: want, home: r.Owners[n].Region == "" || r.Owners[n].Region == region}
 	c.confirmed, c.cancelled, c.state = in.Confirmed(), in.Cancelled(), in.State()
-	f := &Finding{Region: region, Gid: a.tx.Gid, Branch: a.b.ID, Participant: name, Slot: a.tx.Slot, Account: a.b.Account, Scan: scanNotes{Absent: in.Absent()}}
+	f := &Finding{Region: region, Gid: a.tx.Gid, Branch: a.b.ID, Participant: name, Slot: a.tx.Slot, Account: a.b.Account, Scan: findings.ScanNotes{Absent: in.Absent()}}
 	if f.Account == "" && want.Known && len(want.Legs) > 0 {
 		f.Account = want.Legs[0].Account
 	}
@@ -65,8 +66,8 @@ func (r *Scanner) judge(region, name string, a *asked, in *protocol.Inspected, w
 	}
 	c.compareBranch(f)
 	if f.Evidence == nil { // for whoever decides; the payload is in what would be sent again
-		f.Evidence, _ = json.Marshal(map[string]any{"decision": DecisionName(a.tx.Commit), "says": want, "has": in,
-			"resend": resend{Path: a.rest, Payload: a.b.Payload, AccountSlot: n, Commit: a.tx.Commit}}) // maps and texts
+		f.Evidence, _ = json.Marshal(map[string]any{"decision": findings.DecisionName(a.tx.Commit), "says": want, "has": in,
+			"resend": findings.Resend{Path: a.rest, Payload: a.b.Payload, AccountSlot: n, Commit: a.tx.Commit}}) // maps and texts
 	}
 	return f
 }
@@ -79,18 +80,18 @@ func (c *branchCase) judged(f *Finding, accountSlot int) bool {
 	case c.in.Forgotten && c.tx.Commit && c.state == "posted":
 		return c.posted(f)
 	case c.confirmed && c.cancelled, c.state == "posted" && c.cancelled, c.state == "voided" && c.confirmed:
-		f.Class, f.Text = BothApplied, fmt.Sprintf("the decision is %s, the barrier has %v and the books say %q: both were applied, and to take one back may overdraw", DecisionName(c.tx.Commit), c.in.Ops, c.state)
+		f.Class, f.Text = BothApplied, fmt.Sprintf("the decision is %s, the barrier has %v and the books say %q: both were applied, and to take one back may overdraw", findings.DecisionName(c.tx.Commit), c.in.Ops, c.state)
 	case c.tx.Commit && (c.cancelled || c.state == "voided"), !c.tx.Commit && (c.confirmed || c.state == "posted"):
-		f.Class, f.Text = StatusFlipped, fmt.Sprintf("the decision is %s, the barrier has %v and the books say %q: evidence against evidence", DecisionName(c.tx.Commit), c.in.Ops, c.state)
+		f.Class, f.Text = StatusFlipped, fmt.Sprintf("the decision is %s, the barrier has %v and the books say %q: evidence against evidence", findings.DecisionName(c.tx.Commit), c.in.Ops, c.state)
 	case c.tx.Commit && c.confirmed && c.state == "posted":
 		return c.posted(f)
 	case c.tx.Commit && c.confirmed, !c.tx.Commit && c.cancelled && c.state == "pending":
-		f.Class, f.Text = EffectMissing, fmt.Sprintf("the decision is %s and the barrier has it, but %s", DecisionName(c.tx.Commit), c.entryProblem())
-		f.Facts = fmt.Sprintf("the decision is %s and the barrier has it, but the books say %q: a repeat would run nothing", DecisionName(c.tx.Commit), c.state) // Older decisions have these.
-		f.Propose("do the effect again behind its barrier row", c.restore("effect"))
+		f.Class, f.Text = EffectMissing, fmt.Sprintf("the decision is %s and the barrier has it, but %s", findings.DecisionName(c.tx.Commit), c.entryProblem())
+		f.Facts = fmt.Sprintf("the decision is %s and the barrier has it, but the books say %q: a repeat would run nothing", findings.DecisionName(c.tx.Commit), c.state) // Older decisions have these.
+		findings.Propose(f, "do the effect again behind its barrier row", c.restore("effect"))
 	case c.tx.Commit && c.state == "posted", !c.tx.Commit && c.state == "voided" && !c.cancelled:
-		f.Class, f.Text = RowMissing, fmt.Sprintf("the decision is %s and the books say %q, but the barrier does not know of it: a repeat might do it again", DecisionName(c.tx.Commit), c.state)
-		f.Propose("write the barrier row again", c.restore("row"))
+		f.Class, f.Text = RowMissing, fmt.Sprintf("the decision is %s and the books say %q, but the barrier does not know of it: a repeat might do it again", findings.DecisionName(c.tx.Commit), c.state)
+		findings.Propose(f, "write the barrier row again", c.restore("row"))
 	case c.tx.Commit && c.home && c.untried():
 		f.Class, f.Text = NeverTried, "the decision is commit, and the account's home has neither a barrier row nor a hold: nobody has checked that the money is there"
 		if c.in.Books == nil {
@@ -98,82 +99,24 @@ func (c *branchCase) judged(f *Finding, accountSlot int) bool {
 		}
 	case c.tx.Commit:
 		f.Class, f.Text = LostConfirm, fmt.Sprintf("the decision is commit, and the branch is not confirmed here (books: %q)", c.state)
-		f.Propose("send the confirm again", resend{Path: c.rest, Payload: c.b.Payload, AccountSlot: accountSlot, Commit: true})
+		findings.Propose(f, "send the confirm again", findings.Resend{Path: c.rest, Payload: c.b.Payload, AccountSlot: accountSlot, Commit: true})
 	case c.holds() && c.movable:
 		f.Class, f.Text = LostCancel, "the decision is abort, and the barrier has a try and no cancel; the books cannot be asked, and the hold may have gone when the account moved"
 	case c.holds():
 		f.Class, f.Text = LostCancel, "the decision is abort, and the branch still holds here"
-		f.Propose("send the cancel again", resend{Path: c.rest, Payload: c.b.Payload, AccountSlot: accountSlot})
+		findings.Propose(f, "send the cancel again", findings.Resend{Path: c.rest, Payload: c.b.Payload, AccountSlot: accountSlot})
 	default:
 		return false
 	}
 	return true
 }
 
-// restore is the evidence of a branch whose barrier and books disagree: what to ask of the participant.
-type restore struct {
-	Gid     string `json:"gid"`
-	Branch  string `json:"branch"`
-	Op      string `json:"op"`
-	What    string `json:"what"`
-	Path    string `json:"path"`
-	Payload []byte `json:"payload,omitempty"`
-}
-
-func (c *branchCase) restore(what string) restore {
+func (c *branchCase) restore(what string) findings.Restore {
 	op := "cancel"
 	if c.tx.Commit {
 		op = "confirm"
 	}
-	return restore{Gid: c.tx.Gid, Branch: c.b.ID, Op: op, What: what, Path: c.rest, Payload: c.b.Payload}
-}
-
-// mend is the evidence of a branch whose rows are wrong: what the participant's books are asked to do.
-type mend struct {
-	Do     string            `json:"do"`
-	Gid    string            `json:"gid"`
-	Branch string            `json:"branch"`
-	ID     string            `json:"id,omitempty"`
-	Want   []protocol.Effect `json:"want,omitempty"`
-	// Path and Payload are the record's, for replacePlan.
-	Path    string `json:"path,omitempty"`
-	Payload []byte `json:"payload,omitempty"`
-}
-
-// Propose makes evidence and what would be done with it.
-func (f *Finding) Propose(repair string, evidence any) {
-	raw, err := json.Marshal(evidence)
-	if err == nil {
-		f.Repair, f.Evidence = repair, raw
-	}
-}
-
-const unprovenText = "; no chain proves the record that says so"
-
-// MarkUnproven leaves a call, or an effect, that was lost to a person where no chain proves the record that says so: money would move by what anybody may
-// have written into the journal, and a copy has nothing else to hold it against.
-func (f *Finding) MarkUnproven() {
-	if f.Class != LostConfirm && f.Class != LostCancel && f.Class != NeverTried && f.lostEffect() == "" && !f.replacesPlan() {
-		return
-	}
-	f.Unproven = true
-	if f.Text += unprovenText; f.Facts != "" {
-		f.Facts += unprovenText
-	}
-	if f.Repair != "" && f.Class != EffectMissing && !f.replacesPlan() {
-		f.Evidence, _ = json.Marshal(map[string]json.RawMessage{"resend": f.Evidence}) // it was just made
-	}
-	f.Repair = ""
-}
-
-// lostEffect is the operation that a finding would have done again from the record's payload; "" where there is none. Rows that are set
-// right are not that: the try's digest proves them.
-func (f *Finding) lostEffect() string {
-	var e restore
-	if f.Class != EffectMissing || json.Unmarshal(f.Evidence, &e) != nil {
-		return ""
-	}
-	return e.Op
+	return findings.Restore{Gid: c.tx.Gid, Branch: c.b.ID, Op: op, What: what, Path: c.rest, Payload: c.b.Payload}
 }
 
 // posted judges a branch that all have as confirmed: whether its rows are what its payload says, once. Where the participant
@@ -192,8 +135,8 @@ func (c *branchCase) posted(f *Finding) bool {
 			c.otherPlan(f)
 			return true
 		}
-		f.Propose("set the transfer and its entries to what the payload says, where the try's digest proves it",
-			mend{Do: "legs", Gid: c.tx.Gid, Branch: c.b.ID, Want: c.want.Legs})
+		findings.Propose(f, "set the transfer and its entries to what the payload says, where the try's digest proves it",
+			findings.Mend{Do: "legs", Gid: c.tx.Gid, Branch: c.b.ID, Want: c.want.Legs})
 		return true
 	}
 	if len(b.Again) == 0 {
@@ -203,12 +146,9 @@ func (c *branchCase) posted(f *Finding) bool {
 		f.Class = AppliedTwice
 	}
 	f.Text = fmt.Sprintf("the payload %s once; the books have it under %s:%s and once more under %v", want, c.tx.Gid, c.b.ID, b.Again)
-	f.Propose("take the second posting back by a reversal", mend{Do: "reverse", Gid: c.tx.Gid, Branch: c.b.ID, ID: b.Again[0]})
+	findings.Propose(f, "take the second posting back by a reversal", findings.Mend{Do: "reverse", Gid: c.tx.Gid, Branch: c.b.ID, ID: b.Again[0]})
 	return true
 }
-
-// replacePlan is the mend that gives a replica the plan in a transaction's record.
-const replacePlan = "plan"
 
 // otherPlan completes the finding of a branch that was posted with another plan than its record has.
 func (c *branchCase) otherPlan(f *Finding) {
@@ -217,13 +157,7 @@ func (c *branchCase) otherPlan(f *Finding) {
 		f.Text += "; the account's home has this posting, so offset the difference with a new transaction"
 		return
 	}
-	f.Propose("post the record's plan instead", mend{Do: replacePlan, Gid: c.tx.Gid, Branch: c.b.ID, Path: c.rest, Payload: c.b.Payload})
-}
-
-// replacesPlan reports whether a finding's repair is replacePlan.
-func (f *Finding) replacesPlan() bool {
-	var m mend
-	return json.Unmarshal(f.Evidence, &m) == nil && m.Do == replacePlan
+	findings.Propose(f, "post the record's plan instead", findings.Mend{Do: findings.ReplacePlan, Gid: c.tx.Gid, Branch: c.b.ID, Path: c.rest, Payload: c.b.Payload})
 }
 
 // differs names how a posted branch's leg and entries are not what its payload says; "" where they are.
@@ -266,19 +200,4 @@ func scaled(amounts []int64, want int64) bool {
 		}
 	}
 	return false
-}
-
-// resend is the evidence of a lost call: what to call.
-type resend struct {
-	Path        string `json:"path"` // behind the participant's base, ending in /confirm
-	Payload     []byte `json:"payload,omitempty"`
-	AccountSlot int    `json:"account_slot"`
-	Commit      bool   `json:"commit"`
-}
-
-func DecisionName(commit bool) string {
-	if commit {
-		return "commit"
-	}
-	return "abort"
 }

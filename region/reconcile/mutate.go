@@ -17,7 +17,7 @@ func closed(from, to int64) int64 {
 }
 
 // guess makes the mutant end a hold that a person must decide on, whether its try has a barrier row or not.
-func (f *Finding) guess() {
+func guess(f *Finding) {
 	if mutant.On(mutant.GuessesAmbiguous) {
 		f.Repair = "cancel it"
 	}

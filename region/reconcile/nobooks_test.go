@@ -18,6 +18,7 @@ import (
 	"github.com/lockstep-tx/lockstep/region/journal/sample"
 	"github.com/lockstep-tx/lockstep/region/protocol"
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/drifttest"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/findings"
 )
 
 // bare are participants with apply whose books cannot be asked: all that is known of their branches is the barrier's rows. The
@@ -247,7 +248,7 @@ func TestOnlyAnOperatorResendsABranchWhoseRowsMayBeCleaned(t *testing.T) {
 	var sent []string
 	r.HTTP = &http.Client{Transport: cleaned{drifttest.Heard{Paths: &sent}}}
 	f := &Finding{Class: LostConfirm, Status: Open, Region: "west", Participant: "ledger", Gid: string(p.Rows[12].Gid), Branch: "01"}
-	f.Propose("send the confirm again", resend{Path: "/pay/confirm", Commit: true})
+	findings.Propose(f, "send the confirm again", findings.Resend{Path: "/pay/confirm", Commit: true})
 	if _, err := r.repairer().repair(t.Context(), f); !errors.Is(err, ErrRefused) || len(sent) > 0 {
 		t.Errorf("an automatic repair sent %q; error: %v", sent, err)
 	}

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/lockstep-tx/lockstep/region/protocol"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/findings"
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/messages"
 )
 
@@ -29,11 +30,11 @@ func TestOnlyAReplicaIsRepairedToThePlanOfAProvenRecord(t *testing.T) {
 		t.Errorf("in the home: %+v", f)
 	}
 	f := judge(false)
-	var order mend
-	if err := json.Unmarshal(f.Evidence, &order); err != nil || f.Repair == "" || order.Do != replacePlan || string(order.Payload) != payload {
+	var order findings.Mend
+	if err := json.Unmarshal(f.Evidence, &order); err != nil || f.Repair == "" || order.Do != findings.ReplacePlan || string(order.Payload) != payload {
 		t.Errorf("in a replica: %+v, %v", f, err)
 	}
-	if f.MarkUnproven(); f.Repair != "" {
+	if findings.MarkUnproven(f); f.Repair != "" {
 		t.Errorf("an unproven record is the source of %q", f.Repair)
 	}
 }

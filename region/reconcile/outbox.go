@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/findings"
 	"github.com/lockstep-tx/lockstep/region/rowdiff"
 )
 
@@ -21,8 +22,8 @@ func (r *Scanner) CompareOutboxes(ctx context.Context, rep *ScanReport, from, to
 			f := Finding{Class: Unpublished, Region: region, Slot: u.Slot,
 				Text: fmt.Sprintf("%s has noted its events of slot %d up to %d as published, and its topic lacks %d of them, %d (of transaction %s) to %d: who has not read them yet must ask its journal",
 					region, u.Slot, u.Noted, len(u.Seqs), u.Seqs[0], u.Gid, u.Seqs[len(u.Seqs)-1])}
-			f.SetDifferences(rowdiff.Lost(fmt.Sprintf("event %d in the topic", u.Seqs[0])))
-			f.Propose("publish them again from the journal", u)
+			findings.SetDifferences(&f, rowdiff.Lost(fmt.Sprintf("event %d in the topic", u.Seqs[0])))
+			findings.Propose(&f, "publish them again from the journal", u)
 			rep.Findings = append(rep.Findings, f)
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/region/protocol"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/findings"
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/messages"
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/remote"
 )
@@ -43,19 +44,19 @@ func newLooked(before int64) looked {
 // overNow says whether a finding's facts are gone. Classes that are not here, and all that does not answer, stay as they are.
 func (r *Scanner) overNow(ctx context.Context, f *Finding) bool {
 	at := messages.Place{Region: f.Region, Participant: f.Participant}
-	if f.Class == TxMissing && f.wasPosted() {
+	if f.Class == TxMissing && findings.WasPosted(f) {
 		return r.postingHasItsRecord(ctx, f)
 	}
 	if f.Class == SetBack && f.Participant == "" {
 		return r.journalIsRefilled(ctx, f)
 	}
-	if f.ofHold() {
+	if findings.OfHold(f) {
 		return r.holdIsOver(f, at)
 	}
 	switch f.Class {
 	case AmountAltered, Compensating, PhantomEntry, CancelTwice:
 		faulty, checked := r.looked.faulty[at]
-		return checked && f.FoundMillis < r.looked.begun && !faulty[f.subjectOf()] && r.looked.scopes[f.Participant].covers(f) && r.sourceAgrees(f) && r.barrierRowsAreRight(ctx, f)
+		return checked && f.FoundMillis < r.looked.begun && !faulty[subjectOf(f)] && r.looked.scopes[f.Participant].covers(f) && r.sourceAgrees(f) && r.barrierRowsAreRight(ctx, f)
 	case SettlementMissing:
 		return r.HasSettlement(ctx, f.Region, f.Gid)
 	case Unreplicated:
@@ -82,7 +83,7 @@ func (r *Scanner) overNow(ctx context.Context, f *Finding) bool {
 
 // holdIsOver says whether the hold that a finding is of was looked for and is not open any more, or has a transaction that ends it.
 func (r *Scanner) holdIsOver(f *Finding, at messages.Place) bool {
-	var h openHold
+	var h findings.OpenHold
 	unknown, asked := r.looked.unknown[at]
 	err := json.Unmarshal(f.Evidence, &h)
 	return asked && err == nil && !h.Posted && h.Since < r.looked.before && !unknown[h.ID]
@@ -158,7 +159,7 @@ func proves(f *Finding, tx *Finished, in *protocol.Inspected, want *messages.Eff
 		return false
 	case in.Books == nil:
 		return f.Class == LostConfirm || f.Class == LostCancel || f.Class == NeverTried
-	case isMend(f.Evidence):
+	case findings.IsMend(f.Evidence):
 		return tx.Commit && want.Known && len(want.Legs) == 1 && len(in.Books.Legs) == 1
 	}
 	return true

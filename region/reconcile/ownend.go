@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/findings"
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/messages"
 	"github.com/lockstep-tx/lockstep/region/rowdiff"
 )
@@ -47,7 +48,7 @@ func (r *Scanner) setBackTo(ctx context.Context, rep *ScanReport, region, origin
 	for _, e := range lost {
 		f := Finding{Class: SetBack, Region: origin, Slot: e.Slot,
 			Text: fmt.Sprintf("%s has events of %s in slot %d up to %d, and the journal of %s does not have that one: nothing leaves a region before its own journal has it, so that journal was set back", region, origin, e.Slot, e.Seq, origin)}
-		f.SetDifferences(rowdiff.Lost(fmt.Sprintf("event %d in the journal", e.Seq)))
+		findings.SetDifferences(&f, rowdiff.Lost(fmt.Sprintf("event %d in the journal", e.Seq)))
 		f.Evidence, err = json.Marshal(map[string]any{"region": region, "seq": e.Seq})
 		if err != nil {
 			rep.skip("ends of %s: %v", origin, err)

@@ -9,6 +9,7 @@ import (
 	"github.com/google/go-cmp/cmp/cmpopts"
 
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/drifttest"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/findings"
 	"github.com/lockstep-tx/lockstep/region/registry"
 )
 
@@ -42,7 +43,7 @@ func TestAConcurrentScanReportsWhatASequentialOneDoes(t *testing.T) {
 		t.Fatalf("the sequential scan reports too little for a comparison: %+v", want)
 	}
 	got, gotLooked := scan(true)
-	exported := cmp.AllowUnexported(ScanReport{}, Finding{}, looked{}, together{}, pacer{})
+	exported := cmp.AllowUnexported(ScanReport{}, Finding{}, looked{}, findings.Together{}, pacer{})
 	if diff := cmp.Diff(want, got, exported, cmpopts.IgnoreFields(ScanReport{}, "waited", "now")) + cmp.Diff(wantLooked, gotLooked, exported, cmpopts.IgnoreFields(looked{}, "begun")); diff != "" {
 		t.Error(diff)
 	}

@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/lockstep-tx/lockstep/region/protocol"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/findings"
 	"github.com/lockstep-tx/lockstep/region/registry"
 )
 
@@ -22,8 +23,8 @@ func (r *Scanner) judgeBarrier(region string, p *registry.Participant, n int, a 
 		return nil
 	}
 	f := &Finding{Class: RowMissing, Region: region, Participant: p.Name, Gid: a.tx.Gid, Branch: a.b.ID, Slot: a.tx.Slot, Account: a.b.Account,
-		Text: fmt.Sprintf("the decision is %s, but the barrier has these rows: %s; check the participant's data", DecisionName(a.tx.Commit), rowNames(in.Ops))}
-	f.SetDifferences(barrierDifferences(a.tx.Commit, in.Ops)...)
+		Text: fmt.Sprintf("the decision is %s, but the barrier has these rows: %s; check the participant's data", findings.DecisionName(a.tx.Commit), rowNames(in.Ops))}
+	findings.SetDifferences(f, barrierDifferences(a.tx.Commit, in.Ops)...)
 	if confirmed && cancelled {
 		f.Class = BothApplied
 	} else if confirmed || cancelled {

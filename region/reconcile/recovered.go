@@ -6,9 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
-	"github.com/lockstep-tx/lockstep/region/arbiter"
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/messages"
 )
 
@@ -45,26 +43,4 @@ func (r *Scanner) journalIsRefilled(ctx context.Context, f *Finding) bool {
 	}
 	var missing messages.ChainEnds
 	return r.Query(ctx, nil, f.Region, "/v1/drift/lost", messages.ChainEnds{{Slot: f.Slot, Seq: lacked.Seq}, {Slot: f.Slot, Seq: seal.Seq}}, &missing) == nil && len(missing) == 0
-}
-
-// CloseJournalSetBack closes the findings that a region's journal was restored from a backup (D21). A scan cannot tell whether
-// the journal has every event again, so the caller must have checked that against the region's etcd.
-func CloseJournalSetBack(ctx context.Context, a *arbiter.Arbiter, region string, at time.Time) error {
-	all, err := List(ctx, a)
-	if err != nil {
-		return err
-	}
-	for i := range all {
-		f := &all[i]
-		if f.Class != SetBack || f.Participant != "" || f.Region != region || !f.Stands() {
-			continue
-		}
-		f.Status = Repaired
-		f.Outcome = "the journal was restored by lockstep region recover"
-		f.RepairedMillis = at.UnixMilli()
-		if err := f.put(ctx, a); err != nil {
-			return fmt.Errorf("close finding %s: %w", f.ID, err)
-		}
-	}
-	return nil
 }

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/drifttest"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/findings"
 	"github.com/lockstep-tx/lockstep/region/registry"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
@@ -35,8 +36,8 @@ func TestAPostingIsExplainedOnlyByAMatchingRecordInEveryRegion(t *testing.T) {
 		{"aborted", gid(3), "01", false},
 		{"not replicated", gid(39), "01", false},
 	} {
-		posted := openHold{ID: "h", Gid: c.gid, Branch: c.branch, Since: drifttest.Base, Posted: true}
-		if got := r.overNow(t.Context(), posted.finding(TxMissing, "east", "ledger")); got != c.closed {
+		posted := findings.OpenHold{ID: "h", Gid: c.gid, Branch: c.branch, Since: drifttest.Base, Posted: true}
+		if got := r.overNow(t.Context(), posted.Finding(TxMissing, "east", "ledger")); got != c.closed {
 			t.Errorf("%s: closed is %t", c.name, got)
 		}
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/lockstep-tx/lockstep/region/arbiter"
 	sender "github.com/lockstep-tx/lockstep/region/posting"
 	"github.com/lockstep-tx/lockstep/region/protocol"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/findings"
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/remote"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
@@ -48,16 +49,8 @@ func Plan(all []Finding) []Finding {
 		}
 	}
 	besides(all, out)
-	return append(out, roomFor(all)...)
+	return append(out, findings.RoomFor(all)...)
 }
-
-// maxRefusals is how often a repair is refused on the same facts before it waits for a person. The first may be of what moved between
-// the look and the repair.
-const maxRefusals = 2
-
-// MaxFailures is how often a repair fails on the same facts before it waits for a person: a participant whose database is away fails too.
-// Drift watch makes so many tries in some three hours.
-const MaxFailures = 12
 
 // Apply repairs one finding and writes down what came of it. A repair can be repeated; one that is refused (ErrRefused) or failed
 // leaves the finding open with the reason, and is an error. One that was found anew on the same facts and is refused again, or fails
@@ -79,46 +72,20 @@ func (r *Repairer) Apply(ctx context.Context, a *arbiter.Arbiter, f *Finding, at
 		case errors.Is(err, remote.ErrFailed):
 			f.Failed++
 		}
-		if f.givenUp() {
+		if findings.GivenUp(f) {
 			f.Status = Quarantined
 		}
-		return errors.Join(fmt.Errorf("%s %s: %w", f.Class, f.ID, err), f.put(ctx, a))
+		return errors.Join(fmt.Errorf("%s %s: %w", f.Class, f.ID, err), findings.Put(ctx, f, a))
 	}
 	f.Status, f.RepairedMillis, f.Outcome, f.Refused, f.Failed = Repaired, at.UnixMilli(), outcome, 0, 0
-	return f.putRepaired(ctx, a)
+	return findings.PutRepaired(ctx, f, a)
 }
-
-// putRepaired records a repair, also if a scan has rewritten the finding meanwhile. It never replaces an operator's decision.
-func (f *Finding) putRepaired(ctx context.Context, a *arbiter.Arbiter) error {
-	conflict := f.put(ctx, a)
-	if !errors.Is(conflict, arbiter.ErrChanged) {
-		return conflict
-	}
-	row, err := a.Get(ctx, driftTable, f.ID)
-	var now Finding
-	if err == nil {
-		err = now.decode(row.Value)
-	}
-	switch {
-	case err != nil:
-		return errors.Join(conflict, err)
-	case !now.Stands():
-		return nil
-	case now.Status != Open:
-		return conflict
-	}
-	f.rev = row.Rev
-	return f.put(ctx, a)
-}
-
-// givenUp says whether a finding's repair was refused or has failed too often on the same facts.
-func (f *Finding) givenUp() bool { return f.Refused >= maxRefusals || f.Failed >= MaxFailures }
 
 func (r *Repairer) repair(ctx context.Context, f *Finding) (string, error) {
 	if f.Repair == "" {
 		return "", fmt.Errorf("the finding has no automatic repair and needs manual review")
 	}
-	if f.decided() != "" || f.ofUndriven() {
+	if findings.Decided(f) != "" || findings.OfUndriven(f) {
 		return r.driveOn(ctx, f)
 	}
 	switch f.Class {
@@ -131,7 +98,7 @@ func (r *Repairer) repair(ctx context.Context, f *Finding) (string, error) {
 	case Compensating, CancelTwice, ConfirmTwice, AppliedTwice, LegAltered, WrongAccount, UnitSwapped:
 		return r.atParticipant(ctx, f, protocol.Mend)
 	case EffectMissing:
-		if isMend(f.Evidence) {
+		if findings.IsMend(f.Evidence) {
 			return r.atParticipant(ctx, f, protocol.Mend)
 		}
 		return r.atParticipant(ctx, f, protocol.Restore)
@@ -143,7 +110,7 @@ func (r *Repairer) repair(ctx context.Context, f *Finding) (string, error) {
 		raw, err := r.Post(ctx, f.Region, "/v1/drift/publish", f.Evidence)
 		return strings.TrimSpace(string(raw)), err
 	case Stale:
-		var e resume
+		var e findings.Resume
 		if err := json.Unmarshal(f.Evidence, &e); err != nil {
 			return "", fmt.Errorf("the finding's evidence: %w", err)
 		}
@@ -156,12 +123,6 @@ func (r *Repairer) repair(ctx context.Context, f *Finding) (string, error) {
 	case BothApplied, PhantomEntry, NeverTried, ChainsDiffer, Invariant, Unreplicated, NotCompared:
 	}
 	return "", fmt.Errorf("a finding of class %s has no automatic repair and needs manual review", f.Class)
-}
-
-// isMend says whether a finding's evidence is about rows of the books.
-func isMend(evidence json.RawMessage) bool {
-	var m mend
-	return json.Unmarshal(evidence, &m) == nil && m.Do != ""
 }
 
 // atParticipant has a participant repair what is its own, under the fence rows of the transaction's and the account's slots at
@@ -189,7 +150,7 @@ func (r *Repairer) stillCommitted(ctx context.Context, f *Finding) (begunAt int6
 
 // resend makes the call that was lost, at the participant of the region where it was: the barrier takes it once.
 func (r *Repairer) resend(ctx context.Context, f *Finding) (string, error) {
-	var e resend
+	var e findings.Resend
 	if err := json.Unmarshal(f.Evidence, &e); err != nil {
 		return "", fmt.Errorf("the finding's evidence: %w", err)
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/lockstep-tx/lockstep/region/arbiter"
 	"github.com/lockstep-tx/lockstep/region/arbiter/arbitertest"
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/drifttest"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/findings"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
@@ -51,9 +52,9 @@ func lostAll(t *testing.T, home string) (*Reconciler, taking) {
 // lostAllOf is lostAll with the regions' journals.
 func lostAllOf(t *testing.T, home string) (*Reconciler, *drifttest.Pair, taking) {
 	t.Helper()
-	was := listedMax
-	listedMax = 3
-	t.Cleanup(func() { listedMax = was })
+	was := findings.ListedMax
+	findings.ListedMax = 3
+	t.Cleanup(func() { findings.ListedMax = was })
 	p := drifttest.NewPair(t, 40, 0)
 	p.Copied()
 	b, r := bare(p, false)
@@ -98,7 +99,7 @@ func TestManyFindingsAreListedByAndBy(t *testing.T) {
 	a, _ := arbitertest.Start(t)
 	r, books := lostAll(t, "north") // east and west have copies
 	for range 2 {
-		if standing := look(t, r, a); len(standing) != 2*(listedMax+1) {
+		if standing := look(t, r, a); len(standing) != 2*(findings.ListedMax+1) {
 			t.Fatalf("%d stand: %+v", len(standing), standing)
 		}
 	}
@@ -133,7 +134,7 @@ func TestWhatIsNotListedIsDecidedToo(t *testing.T) {
 			r, books := lostAll(t, "east")
 			r.Regions = []string{"east"}
 			standing := look(t, r, a)
-			if len(standing) != listedMax+1 {
+			if len(standing) != findings.ListedMax+1 {
 				t.Fatalf("%d stand: %+v", len(standing), standing)
 			}
 			var first *Finding
@@ -164,41 +165,18 @@ func TestWhatIsNotListedIsDecidedToo(t *testing.T) {
 	}
 }
 
-// TestWhatWasRepairedLongAgoIsForgotten: the audit has it.
-func TestWhatWasRepairedLongAgoIsForgotten(t *testing.T) {
-	a, _ := arbitertest.Start(t)
-	now := time.Now()
-	for gid, ago := range map[string]time.Duration{"old": endedKept + time.Hour, "young": time.Hour} {
-		list, err := Save(t.Context(), a, []Finding{{Class: BothApplied, Region: "east", Gid: gid, Text: "both"}}, now.Add(-ago))
-		if err != nil {
-			t.Fatal(err)
-		}
-		f := &list[0]
-		f.Status, f.RepairedMillis = Repaired, now.Add(-ago).UnixMilli()
-		if err := f.put(t.Context(), a); err != nil {
-			t.Fatal(err)
-		}
-	}
-	if _, err := Save(t.Context(), a, nil, now); err != nil {
-		t.Fatal(err)
-	}
-	if all, err := List(t.Context(), a); err != nil || len(all) != 1 || all[0].Gid != "young" {
-		t.Errorf("%+v, %v", all, err)
-	}
-}
-
 // TestAJournalThatHasLostManyRecordsGetsAllOfThem: the second pass finds the latest first, and none of them can be put back before those that it
 // continues.
 func TestAJournalThatHasLostManyRecordsGetsAllOfThem(t *testing.T) {
-	t.Run("ten at once", func(t *testing.T) { lostRecords(t, 10, recordsBytes, 10) })
-	t.Run("4 KiB at once", func(t *testing.T) { lostRecords(t, recordsMax, 4<<10, 20) })
+	t.Run("ten at once", func(t *testing.T) { lostRecords(t, 10, findings.RecordsBytes, 10) })
+	t.Run("4 KiB at once", func(t *testing.T) { lostRecords(t, findings.RecordsMax, 4<<10, 20) })
 }
 
 // lostRecords puts 35 back, of which no more than most may stand at once.
 func lostRecords(t *testing.T, atOnce, bytes, most int) {
-	was, records, all := listedMax, recordsMax, recordsBytes
-	listedMax, recordsMax, recordsBytes = 3, atOnce, bytes
-	t.Cleanup(func() { listedMax, recordsMax, recordsBytes = was, records, all })
+	was, records, all := findings.ListedMax, findings.RecordsMax, findings.RecordsBytes
+	findings.ListedMax, findings.RecordsMax, findings.RecordsBytes = 3, atOnce, bytes
+	t.Cleanup(func() { findings.ListedMax, findings.RecordsMax, findings.RecordsBytes = was, records, all })
 	a, _ := arbitertest.Start(t)
 	p := drifttest.NewPair(t, 40, 0)
 	for _, row := range p.Rows[5:] {
@@ -257,7 +235,7 @@ func TestWhatWasNotListedInTimeIsAPersons(t *testing.T) {
 		}
 	}
 	all, err := List(t.Context(), a)
-	if err != nil || len(standing) != listedMax+1 || len(books.took) != listedMax {
+	if err != nil || len(standing) != findings.ListedMax+1 || len(books.took) != findings.ListedMax {
 		t.Fatalf("%d stood, %d done, %v", len(standing), len(books.took), err)
 	}
 	all = slices.DeleteFunc(all, func(f Finding) bool { return !f.Stands() })
@@ -266,15 +244,6 @@ func TestWhatWasNotListedInTimeIsAPersons(t *testing.T) {
 	}
 	if err := r.Decide(t.Context(), a, &all[0], Decision{What: Accept}); err != nil || all[0].Stands() {
 		t.Errorf("%+v, %v", all[0], err)
-	}
-}
-
-// TestAPersonMayAcceptWhatIsNotListed: also where it has a repair, and whoever decides of what has none does not accept it with that.
-func TestAPersonMayAcceptWhatIsNotListed(t *testing.T) {
-	rest := Finding{ID: "rest", Class: SetBack, Status: Open, Rest: Open, Repair: "list the next ones"}
-	one := Finding{ID: "one", Class: SetBack, Status: Quarantined, Gid: "g", Branch: "01"}
-	if !slices.Contains(rest.Options(), Accept) || len(one.Alike([]Finding{rest, one}, Accept)) != 0 || len(rest.Alike([]Finding{rest, one}, Accept)) != 0 {
-		t.Errorf("%v", rest.Options())
 	}
 }
 
@@ -305,14 +274,14 @@ func TestWhatAWatchAddsToTheRestMeanwhileIsNotForgotten(t *testing.T) {
 		r := newReconciler(p)
 		r.Table = drifttest.LedgerAt("http://127.0.0.1:1/") // nothing is asked of it
 		f := Finding{Class: LostConfirm, Region: "east", Participant: "ledger", Rest: Open, Status: Open, Of: Span{From: drifttest.Base, To: drifttest.Base + 3000}, Account: fmt.Sprint(tc.added.From)}
-		f.identify()
-		if err := f.put(t.Context(), a); err != nil {
+		findings.Identify(&f)
+		if err := findings.Put(t.Context(), &f, a); err != nil {
 			t.Fatal(err)
 		}
 		watched := f
 		r.Ask = &widening{p, func() {
 			watched.Of.Join(tc.added)
-			if err := watched.put(t.Context(), a); err != nil {
+			if err := findings.Put(t.Context(), &watched, a); err != nil {
 				t.Error(err)
 			}
 		}}

@@ -7,27 +7,10 @@ import (
 	"strings"
 
 	"github.com/lockstep-tx/lockstep/region/arbiter"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/findings"
 )
 
-// together are the records that a region is to have back in one slot.
-type together struct {
-	rows [][]byte
-	sent bool
-}
-
-// ofRecord says whether a finding's repair puts a record back.
-func (f *Finding) ofRecord() bool {
-	switch f.Class {
-	case EventMissing, TxMissing, Overwritten, StatusFlipped, RecordAltered:
-		return f.Repair != "" && f.Rest == "" && !f.ofHold() && !f.ofUndriven()
-	}
-	return false
-}
-
-// RestoresRecord reports whether the finding's repair puts a record back into a journal.
-func (f *Finding) RestoresRecord() bool { return f.ofRecord() }
-
-// This section puts records back into a journal that has lost them (D14 to D16, D18, D20). Under load the events of transactions lie between
+// This file puts records back into a journal that has lost them (D14 to D16, D18, D20). Under load the events of transactions lie between
 // those of others: where a journal has lost several, each continues what another has, and none can be put back alone.
 
 // besides tells findings of records in list of all others that stand in their slot, also of those that were given up.
@@ -36,20 +19,20 @@ func besides(all, list []Finding) {
 		region string
 		slot   int
 	}
-	by := map[inSlot]*together{}
+	by := map[inSlot]*findings.Together{}
 	for i := range all {
 		f := &all[i]
-		if !f.ofRecord() || !f.Stands() {
+		if !findings.OfRecord(f) || !f.Stands() {
 			continue
 		}
 		at := inSlot{f.Region, f.Slot}
 		if by[at] == nil {
-			by[at] = &together{}
+			by[at] = &findings.Together{}
 		}
-		by[at].rows = append(by[at].rows, f.Evidence)
+		by[at].Rows = append(by[at].Rows, f.Evidence)
 	}
 	for i := range list {
-		if f := &list[i]; f.ofRecord() {
+		if f := &list[i]; findings.OfRecord(f) {
 			f.Scan.Beside = by[inSlot{f.Region, f.Slot}]
 		}
 	}
@@ -59,9 +42,9 @@ func besides(all, list []Finding) {
 func (r *Repairer) restore(ctx context.Context, f *Finding) (string, error) {
 	const path = "/v1/drift/restore"
 	raw, err := r.Post(ctx, f.Region, path, f.Evidence)
-	if all := f.Scan.Beside; errors.Is(err, ErrRefused) && all != nil && !all.sent && len(all.rows) > 1 {
-		raw, err = r.Post(ctx, f.Region, path, bytes.Join(append([][]byte{f.Evidence}, all.rows...), []byte("\n")))
-		all.sent = err == nil || errors.Is(err, ErrRefused)
+	if all := f.Scan.Beside; errors.Is(err, ErrRefused) && all != nil && !all.Sent && len(all.Rows) > 1 {
+		raw, err = r.Post(ctx, f.Region, path, bytes.Join(append([][]byte{f.Evidence}, all.Rows...), []byte("\n")))
+		all.Sent = err == nil || errors.Is(err, ErrRefused)
 	}
 	return strings.TrimSpace(string(raw)), err
 }
@@ -69,7 +52,7 @@ func (r *Repairer) restore(ctx context.Context, f *Finding) (string, error) {
 // again is a repair that a person has asked for once more.
 func (r *Repairer) again(ctx context.Context, a *arbiter.Arbiter, f *Finding) (string, error) {
 	outcome, err := r.repair(ctx, f)
-	if !errors.Is(err, ErrRefused) || !f.ofRecord() {
+	if !errors.Is(err, ErrRefused) || !findings.OfRecord(f) {
 		return outcome, err
 	}
 	all, err := List(ctx, a)

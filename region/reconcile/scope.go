@@ -39,20 +39,20 @@ func (rep *ScanReport) repairable(participant string) bool {
 }
 
 // ofAccounts reports whether a finding comes from the comparison of a participant's whole books.
-func (f *Finding) ofAccounts() bool {
+func ofAccounts(f *Finding) bool {
 	return slices.Contains([]Class{AmountAltered, Compensating, PhantomEntry, CancelTwice}, f.Class)
 }
 
 // restIsOver reports whether a finding that stands for unlisted accounts is disproved: a full scan found only listed faults.
 func (r *Scanner) restIsOver(rest *Finding, all []Finding) bool {
 	faulty, checked := r.looked.faulty[messages.Place{Region: rest.Region, Participant: rest.Participant}]
-	if !checked || r.looked.scopes[rest.Participant] != nil || !rest.ofAccounts() || rest.Of.To > 0 || rest.FoundMillis >= r.looked.begun {
+	if !checked || r.looked.scopes[rest.Participant] != nil || !ofAccounts(rest) || rest.Of.To > 0 || rest.FoundMillis >= r.looked.begun {
 		return false
 	}
 	isListed := map[string]bool{}
 	for i := range all {
-		if f := &all[i]; f.Rest == "" && f.Status != Repaired && f.Region == rest.Region && f.Participant == rest.Participant && f.ofAccounts() {
-			isListed[f.subjectOf()] = true
+		if f := &all[i]; f.Rest == "" && f.Status != Repaired && f.Region == rest.Region && f.Participant == rest.Participant && ofAccounts(f) {
+			isListed[subjectOf(f)] = true
 		}
 	}
 	for subject, isFaulty := range faulty {

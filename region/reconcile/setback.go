@@ -4,11 +4,10 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/region/protocol"
-	"github.com/lockstep-tx/lockstep/region/reconcile/internal/messages"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/findings"
 )
 
 // This file tells a participant whose database was set back to a backup (D21) from single effects that are missing: of a time
@@ -59,7 +58,7 @@ func (rep *ScanReport) setBack() {
 			edge := setBackEdge.Milliseconds()
 			for _, b := range list {
 				if b.absent && b.finding >= 0 && b.at >= first-edge && b.at <= last+edge {
-					rep.Findings[b.finding].MarkSetBack(fmt.Sprintf("any of %d branches that finished from %d to %d", row[1]-row[0], first, last))
+					findings.MarkSetBack(&rep.Findings[b.finding], fmt.Sprintf("any of %d branches that finished from %d to %d", row[1]-row[0], first, last))
 				}
 			}
 		}
@@ -78,69 +77,6 @@ func gone(list []branchSeen) (out [][2]int) {
 			out = append(out, [2]int{from, i})
 		}
 		from = i + 1
-	}
-	return out
-}
-
-// MarkSetBack makes a missing effect part of a database that was set back. Of the own accounts nothing is repaired without a person.
-func (f *Finding) MarkSetBack(others string) {
-	own := f.Class == NeverTried
-	f.Class = SetBack
-	f.Text = fmt.Sprintf("the decision is commit, and %s in %s has no trace of it, nor of %s: its database was set back", f.Participant, f.Region, others)
-	f.Facts = setBackFacts // how many are gone, and from when to when, changes as others are repaired
-	if own {
-		f.Text += "; it was done for the region's own account, whose home must be asked whether it can be done again"
-	}
-	if f.Unproven {
-		f.Text += unprovenText
-	}
-}
-
-const setBackFacts = "nothing of it is there since its database was set back"
-
-// stillSetBack gives what was found as part of a database that was set back the name under which it is known: when most of it is
-// repaired, or lies in an earlier window, the rest looks like single effects that are missing. So does what is not listed, when some seconds of
-// it are looked at.
-func stillSetBack(found, known []Finding) {
-	type key struct{ region, participant, gid, branch string }
-	was, unlisted := map[key]*Finding{}, map[messages.Place][]Span{}
-	for i := range known {
-		switch f := &known[i]; {
-		case f.Class != SetBack || f.Status == Repaired:
-		case f.Rest != "":
-			at := messages.Place{Region: f.Region, Participant: f.Participant}
-			unlisted[at] = append(unlisted[at], f.Of)
-		case f.Branch != "":
-			was[key{f.Region, f.Participant, f.Gid, f.Branch}] = f
-		}
-	}
-	for i := range found {
-		f := &found[i]
-		if f.Class != NeverTried && f.Class != LostConfirm {
-			continue
-		}
-		if w := was[key{f.Region, f.Participant, f.Gid, f.Branch}]; w != nil {
-			f.Class, f.Text, f.Facts = SetBack, strings.TrimSuffix(w.Text, unprovenText), setBackFacts
-			if f.Unproven {
-				f.Text += unprovenText
-			}
-		} else if f.Scan.Absent && slices.ContainsFunc(unlisted[messages.Place{Region: f.Region, Participant: f.Participant}], func(s Span) bool { return f.Scan.At >= s.From && f.Scan.At < s.To }) {
-			f.MarkSetBack("many that finished about then")
-		}
-	}
-}
-
-// Alike are the other findings that wait for a person and of which the same can be decided: of the same class at the same participant.
-// A database that was set back has one for every branch that is lost; a forged record among them would have money made, and is decided alone.
-func (f *Finding) Alike(all []Finding, what string) (out []*Finding) {
-	if f.Rest == Open {
-		return nil // it stands for what has a repair, and so does one that is left out below
-	}
-	for i := range all {
-		o := &all[i]
-		if o.ID != f.ID && !o.Unproven && o.Rest != Open && o.Class == f.Class && o.Region == f.Region && o.Participant == f.Participant && slices.Contains(o.Options(), what) {
-			out = append(out, o)
-		}
 	}
 	return out
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/lockstep-tx/lockstep/region/arbiter/arbitertest"
 	"github.com/lockstep-tx/lockstep/region/protocol"
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/drifttest"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/findings"
 )
 
 // TestAForgedRecordIsNotDoneWithWhatARestoreHasLost: whoever has all that is lost done again is not to make money by a record that no chain
@@ -18,7 +19,7 @@ func TestAForgedRecordIsNotDoneWithWhatARestoreHasLost(t *testing.T) {
 		t.Run(home, func(t *testing.T) {
 			a, _ := arbitertest.Start(t)
 			r, p, lost := lostAllOf(t, home)
-			r.Regions, listedMax = []string{"east"}, 100
+			r.Regions, findings.ListedMax = []string{"east"}, 100
 			lost.setBack()
 			forged := string(p.Rows[12].Gid)
 			p.East.Behind("UPDATE lockstep_journal SET closed = CAST(replace(closed, 'user-0', 'uzer-0') AS BLOB) WHERE gid = ?", []byte(forged))
@@ -57,7 +58,7 @@ func TestTheRestOfADatabaseThatWasSetBackStaysThat(t *testing.T) {
 			r.Regions = []string{"east"}
 			lost.setBack()
 			standing := look(t, r, a)
-			if len(standing) != listedMax+1 || standing[0].Class != SetBack {
+			if len(standing) != findings.ListedMax+1 || standing[0].Class != SetBack {
 				t.Fatalf("%d stand: %+v", len(standing), standing)
 			}
 			first := slices.IndexFunc(standing, func(f Finding) bool { return f.Rest == "" })

@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/findings"
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/remote"
 	"github.com/lockstep-tx/lockstep/region/rowdiff"
 	"github.com/lockstep-tx/lockstep/region/slot"
@@ -17,11 +18,6 @@ import (
 
 // overrulePath stores a committed record beside an abort. It first checks that every branch is posted, so a forged record does not spread.
 const overrulePath = "/v1/region/divergence/overrule"
-
-// settlement is the evidence of a finding of class SettlementMissing.
-type settlement struct {
-	Committed []byte `json:"committed"`
-}
 
 // This section finds a journal that reports an abort although a settlement has committed the transaction.
 // A settlement is in no hash chain, so a journal that is rebuilt from other regions' events lacks it.
@@ -66,8 +62,8 @@ func (r *Scanner) lacksSettlement(ctx context.Context, rep *ScanReport, region, 
 	}
 	f := Finding{Class: SettlementMissing, Region: region, Gid: gid, Slot: slot.Of(gid), Facts: "the settlement is missing",
 		Text: fmt.Sprintf("%s reports %s as aborted, but by the journal of %s a settlement has committed it", region, gid, source)}
-	f.SetDifferences(rowdiff.Of("outcome", txn.PhaseAborted.String(), txn.PhaseCommitted.String()))
-	f.Propose("copy the settlement from "+source+", if all its branches are posted", settlement{*there.Settlement})
+	findings.SetDifferences(&f, rowdiff.Of("outcome", txn.PhaseAborted.String(), txn.PhaseCommitted.String()))
+	findings.Propose(&f, "copy the settlement from "+source+", if all its branches are posted", findings.Settlement{Committed: *there.Settlement})
 	rep.Findings = append(rep.Findings, f)
 	return nil
 }
@@ -83,7 +79,7 @@ func (rep *ScanReport) awaitsSettlement(region, gid string) bool {
 }
 
 func (r *Repairer) copySettlement(ctx context.Context, f *Finding) (string, error) {
-	var evidence settlement
+	var evidence findings.Settlement
 	if err := json.Unmarshal(f.Evidence, &evidence); err != nil {
 		return "", fmt.Errorf("the finding's evidence: %w", err)
 	}

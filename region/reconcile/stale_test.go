@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/region/arbiter/arbitertest"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/findings"
 )
 
 func TestABackgroundScanDoesNotReopenWhatWasRepairedMeanwhile(t *testing.T) {
@@ -15,7 +16,7 @@ func TestABackgroundScanDoesNotReopenWhatWasRepairedMeanwhile(t *testing.T) {
 		t.Fatal(err)
 	}
 	saved[0].Status, saved[0].RepairedMillis = Repaired, repairedAt.UnixMilli()
-	if err := saved[0].put(t.Context(), a); err != nil {
+	if err := findings.Put(t.Context(), &saved[0], a); err != nil {
 		t.Fatal(err)
 	}
 	w := &Scheduler{Arbiter: a, Interval: time.Minute}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/region/protocol"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/findings"
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/messages"
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/remote"
 	"github.com/lockstep-tx/lockstep/region/rowdiff"
@@ -106,15 +107,15 @@ func (r *Scanner) compareState(ctx context.Context, rep *ScanReport, name string
 		}
 	}
 	for _, f := range second.explained {
-		keepOpen(f.Region, f.subjectOf())
+		keepOpen(f.Region, subjectOf(&f))
 	}
 	seen := map[string]string{}
 	for _, f := range first.found {
-		seen[f.ID] = f.FactsOf()
+		seen[f.ID] = findings.FactsOf(&f)
 	}
 	var confirmed []Finding
 	for _, f := range second.found {
-		if keepOpen(f.Region, f.subjectOf()); seen[f.ID] == f.FactsOf() {
+		if keepOpen(f.Region, subjectOf(&f)); seen[f.ID] == findings.FactsOf(&f) {
 			confirmed = append(confirmed, f)
 		}
 	}
@@ -124,7 +125,7 @@ func (r *Scanner) compareState(ctx context.Context, rep *ScanReport, name string
 }
 
 // subjectOf is the key of a finding in looked.faulty.
-func (f *Finding) subjectOf() string { return cmp.Or(f.Account, fmt.Sprint("\x00", f.Slot, f.Gid)) }
+func subjectOf(f *Finding) string { return cmp.Or(f.Account, fmt.Sprint("\x00", f.Slot, f.Gid)) }
 
 // waiting lists the accounts that both scans left undecided for a reason that the operator needs to know.
 func (s *stateScan) waiting(earlier *stateScan) []string {
@@ -154,7 +155,7 @@ func (r *Scanner) scanState(ctx context.Context, rep *ScanReport, name string, r
 		}
 	}
 	for i := range s.found {
-		s.found[i].identify()
+		findings.Identify(&s.found[i])
 	}
 	return s, nil
 }

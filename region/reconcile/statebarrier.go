@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/findings"
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/messages"
 	"github.com/lockstep-tx/lockstep/region/rowdiff"
 	"github.com/lockstep-tx/lockstep/region/slot"
@@ -101,13 +102,13 @@ func (s *stateScan) fences(ctx context.Context, region string) error {
 		}
 		f := s.report(region, "", "the fence of slot %d in %s has %v; expected %v", n, region, row, want)
 		f.Slot = n
-		f.SetComparison("lockstep_fence", row.columns(), want.columns(), "the arbiter")
+		findings.SetComparison(f, "lockstep_fence", row.columns(), want.columns(), "the arbiter")
 		if row.Epoch == 0 && want.Replica && owner.Region == region { // That row alone would leave the accounts unusable.
 			// A second adoption would replay the handover's snapshot over newer balances.
 			f.Text += fmt.Sprintf("; if the slot's handover had completed, do not adopt it again: insert its row with epoch and home_epoch %d and copied false. "+
 				"Otherwise insert the expected row and restart the region's coordinators", owner.Epoch)
 		} else if want.Epoch >= row.Epoch && want.Floor == row.Floor { // Lowering either could admit a stale call.
-			f.Propose("rewrite the fence row from the arbiter's record", map[string]any{"do": "fence", "was": row, "want": want})
+			findings.Propose(f, "rewrite the fence row from the arbiter's record", map[string]any{"do": "fence", "was": row, "want": want})
 		}
 	}
 	return nil
@@ -122,7 +123,7 @@ func (s *stateScan) barrierRows(ctx context.Context, region string) error {
 		}
 		f := s.report(region, account, "branch %s of %s in %s %s", k.Branch, k.Gid, region, problem)
 		f.Gid, f.Branch, f.Slot = k.Gid, k.Branch, slot.Of(k.Gid)
-		f.SetDifferences(found...)
+		findings.SetDifferences(f, found...)
 		return f
 	}
 	for i, k := range a.Malformed {
@@ -156,9 +157,8 @@ func (s *stateScan) barrierRows(ctx context.Context, region string) error {
 	}
 	for _, hold := range a.Untracked {
 		if known[hold.Gid] == messages.KnownOpen {
-			report(messages.BranchKey{Gid: hold.Gid, Branch: hold.Branch}, hold.Account, "has a hold without the barrier rows that a cancel or a handover needs",
-				rowdiff.Of("barrier (try row) and lockstep_touched", "missing or altered", "both rows of the hold")).
-				Propose("restore the hold's barrier rows", map[string]string{"do": "track", "gid": hold.Gid, "branch": hold.Branch, "account": hold.Account})
+			findings.Propose(report(messages.BranchKey{Gid: hold.Gid, Branch: hold.Branch}, hold.Account, "has a hold without the barrier rows that a cancel or a handover needs",
+				rowdiff.Of("barrier (try row) and lockstep_touched", "missing or altered", "both rows of the hold")), "restore the hold's barrier rows", map[string]string{"do": "track", "gid": hold.Gid, "branch": hold.Branch, "account": hold.Account})
 		}
 	}
 	return nil

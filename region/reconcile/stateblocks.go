@@ -12,6 +12,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/region/history"
 	"github.com/lockstep-tx/lockstep/region/protocol"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/findings"
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/messages"
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/remote"
 	"github.com/lockstep-tx/lockstep/region/rowdiff"
@@ -49,24 +50,13 @@ func (s *stateScan) blocks(ctx context.Context, region string) error {
 			}
 		}
 		f := s.report(region, id, "account %s is blocked in %s until its other findings are repaired: %s", id, region, block.Cause)
-		f.SetDifferences(rowdiff.Of("lockstep_blocked (row)", rowdiff.Present, rowdiff.Missing))
+		findings.SetDifferences(f, rowdiff.Of("lockstep_blocked (row)", rowdiff.Present, rowdiff.Missing))
 		if f.Gid = cmp.Or(block.Gid, "adoption"); repaired {
-			f.Text = f.equalButBlocked(block.Cause)
-			f.Propose("complete the adoption and unblock the account", accountRepair{Do: "unblock", Account: id})
+			f.Text = findings.EqualButBlocked(f, block.Cause)
+			findings.Propose(f, "complete the adoption and unblock the account", findings.AccountRepair{Do: "unblock", Account: id})
 		}
 	}
 	return nil
-}
-
-func (f *Finding) equalButBlocked(cause string) string {
-	return fmt.Sprintf("account %s is equal in all regions now, but still blocked in %s: %s", f.Account, f.Region, cause)
-}
-
-// CompletesAdoption reports whether the repair lifts an adoption's block from an account that is equal in all compared regions.
-// It frees no reserved money: a ledger's skipped holds are restored first, and those of a replicated account keep their own blocks.
-func (f *Finding) CompletesAdoption() bool {
-	var order accountRepair
-	return strings.HasPrefix(f.Text, f.equalButBlocked(history.AdoptionRefused)) && json.Unmarshal(f.Evidence, &order) == nil && order.Do == "unblock"
 }
 
 // repairRereads bounds awaitRepairs, whose pause doubles each time.
@@ -139,7 +129,7 @@ func (r *Repairer) restoreReleasedHolds(ctx context.Context, f *Finding) error {
 	}
 	for holds := range slices.Chunk(source.Holds, messages.InspectAtOnce) {
 		order := *f
-		order.Propose("", map[string]any{"do": "holds", "account": f.Account, "source": map[string]any{"holds": holds}})
+		findings.Propose(&order, "", map[string]any{"do": "holds", "account": f.Account, "source": map[string]any{"holds": holds}})
 		if _, err := r.atParticipant(ctx, &order, protocol.Mend); err != nil {
 			return err
 		}

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/findings"
 	"github.com/lockstep-tx/lockstep/region/rowdiff"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
@@ -32,8 +33,8 @@ func releaseRow(n int, epoch int64) string { return fmt.Sprintf("release %d/%d",
 func (s *stateScan) reportFault(region string, fault rowdiff.Fault) {
 	f := s.report(region, "", "%s in %s: %s", fault.Row, region, fault.Problem)
 	f.Gid, f.Slot = fault.Row, min(max(fault.Slot, 0), slot.Count-1)
-	if f.SetDifferences(fault.Differences...); fault.Repair != "" {
-		f.Propose("write the row again", map[string]string{"do": fault.Repair})
+	if findings.SetDifferences(f, fault.Differences...); fault.Repair != "" {
+		findings.Propose(f, "write the row again", map[string]string{"do": fault.Repair})
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/findings"
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/messages"
 	"github.com/lockstep-tx/lockstep/region/rowdiff"
 	"github.com/lockstep-tx/lockstep/region/slot"
@@ -99,7 +100,7 @@ func (s *stateScan) accounts(ctx context.Context, region string) error {
 	for id, problem := range s.audits[region].Ledger.Other {
 		f := s.report(region, id, "%s in %s: %s", id, region, problem)
 		f.Gid = "auxiliary"
-		f.SetDifferences(rowdiff.Of("row", problem, "intact"))
+		findings.SetDifferences(f, rowdiff.Of("row", problem, "intact"))
 	}
 	return nil
 }
@@ -109,17 +110,17 @@ func (s *stateScan) sameDefinition(region, from, id string, pending bool) bool {
 	local, source := s.account(region, id), s.account(from, id)
 	report := func(problem string) *Finding {
 		f := s.report(region, id, "account %s in %s: %s", id, region, problem)
-		f.SetDifferences(local.differences(source)...)
+		findings.SetDifferences(f, local.differences(source)...)
 		return f
 	}
 	importing := func(problem string) {
 		if f := report(problem); from != region && source.defined() {
-			f.Propose("rebuild the account from its definition in "+from, accountRepair{Do: "import", Account: id, From: from})
+			findings.Propose(f, "rebuild the account from its definition in "+from, findings.AccountRepair{Do: "import", Account: id, From: from})
 		}
 	}
 	switch {
 	case local != nil && local.Problem != "" && local.Rewritable:
-		report(local.Problem).Propose("rewrite the account from its definition and entries", accountRepair{Do: "row", Account: id})
+		findings.Propose(report(local.Problem), "rewrite the account from its definition and entries", findings.AccountRepair{Do: "row", Account: id})
 	case local != nil && local.Problem != "":
 		if source.defined() || !local.Unsound || !s.reported[[2]string{region, id}] {
 			importing(local.Problem)
@@ -206,9 +207,9 @@ func (s *stateScan) postings(ctx context.Context, region, from, account string) 
 			continue
 		}
 		f := s.report(region, account, "transfer %s changes account %s by %+d minor units in %s and by %+d in %s", id, account, local[id].Net, region, source[id].Net, from)
-		f.SetDifferences(rowdiff.Of("amount of transfer "+id, local[id].Net, source[id].Net))
+		findings.SetDifferences(f, rowdiff.Of("amount of transfer "+id, local[id].Net, source[id].Net))
 		if f.Gid = id; valid && source[id].Net != 0 {
-			f.Propose("copy the transfer from "+from, accountRepair{Do: "import", Account: account, Transfer: id, From: from})
+			findings.Propose(f, "copy the transfer from "+from, findings.AccountRepair{Do: "import", Account: account, Transfer: id, From: from})
 		}
 	}
 	return nil
@@ -283,11 +284,11 @@ func (s *stateScan) transfers(ctx context.Context, region string) error {
 			continue
 		}
 		f := s.report(region, t.Account, "transfer %s in %s is damaged: %s", t.ID, region, t.Problem)
-		if f.SetDifferences(rowdiff.Of("transfer", t.Problem, "intact")); repairable && t.Movement != intact.Movement {
-			f.SetDifferences(rowdiff.JSON("transfer", t.Movement, intact.Movement)...)
+		if findings.SetDifferences(f, rowdiff.Of("transfer", t.Problem, "intact")); repairable && t.Movement != intact.Movement {
+			findings.SetDifferences(f, rowdiff.JSON("transfer", t.Movement, intact.Movement)...)
 		}
 		if f.Gid = t.ID; repairable {
-			f.Propose("copy the transfer from "+from, accountRepair{Do: "import", Account: t.Account, Transfer: t.ID, From: from})
+			findings.Propose(f, "copy the transfer from "+from, findings.AccountRepair{Do: "import", Account: t.Account, Transfer: t.ID, From: from})
 		}
 	}
 	return nil

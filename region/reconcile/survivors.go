@@ -1,6 +1,10 @@
 package reconcile
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/findings"
+)
 
 // This file limits a watch to what can be judged while a failed-over region has not recovered.
 //
@@ -16,6 +20,6 @@ func (w *Scheduler) withoutFailoverEffects(found []Finding) []Finding {
 		case f.Gid == "":
 			return f.Class != AmountAltered || f.Account == ""
 		}
-		return f.Scan.At == 0 || f.ofHold() // Only a branch of a finished transaction has a time.
+		return f.Scan.At == 0 || findings.OfHold(&f) // Only a branch of a finished transaction has a time.
 	})
 }

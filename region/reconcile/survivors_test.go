@@ -5,23 +5,24 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/drifttest"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/findings"
 )
 
 func TestAWatchOfTheSurvivorsReportsNothingThatTheFailedRegionMayExplain(t *testing.T) {
 	w := &Scheduler{Survivors: true, From: 1000}
-	hold := openHold{ID: "1", Gid: "lost", Branch: "01", Since: 2000}
-	ofHold := *hold.finding(LostConfirm, "west", "payments")
+	hold := findings.OpenHold{ID: "1", Gid: "lost", Branch: "01", Since: 2000}
+	ofHold := *hold.Finding(LostConfirm, "west", "payments")
 	ofHold.Scan.At = 2000
 	for name, c := range map[string]struct {
 		finding  Finding
 		reported bool
 	}{
-		"an altered posting":                 {Finding{Class: LegAltered, Participant: "payments", Gid: "paid", Branch: "01", Scan: scanNotes{At: 2000}}, true},
+		"an altered posting":                 {Finding{Class: LegAltered, Participant: "payments", Gid: "paid", Branch: "01", Scan: findings.ScanNotes{At: 2000}}, true},
 		"an altered balance":                 {Finding{Class: AmountAltered, Participant: "payments", Account: "ann"}, true},
-		"an altered journal row":             {Finding{Class: RecordAltered, Gid: "paid", Scan: scanNotes{At: 2000}}, true},
-		"an event from before the failover":  {Finding{Class: EventMissing, Gid: "last", Scan: scanNotes{At: 999}}, false},
-		"an event that has not arrived":      {Finding{Class: Stale, Gid: "late", Scan: scanNotes{At: 2000}}, false},
-		"a hold of an unknown transaction":   {*hold.finding(TxMissing, "west", "payments"), false},
+		"an altered journal row":             {Finding{Class: RecordAltered, Gid: "paid", Scan: findings.ScanNotes{At: 2000}}, true},
+		"an event from before the failover":  {Finding{Class: EventMissing, Gid: "last", Scan: findings.ScanNotes{At: 999}}, false},
+		"an event that has not arrived":      {Finding{Class: Stale, Gid: "late", Scan: findings.ScanNotes{At: 2000}}, false},
+		"a hold of an unknown transaction":   {*hold.Finding(TxMissing, "west", "payments"), false},
 		"a hold whose end has not been sent": {ofHold, false},
 		"an invariant":                       {Finding{Class: Invariant, Participant: "payments", Account: "payments"}, false},
 	} {

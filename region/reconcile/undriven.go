@@ -3,11 +3,11 @@ package reconcile
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
 	"net/url"
 	"slices"
 
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/findings"
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/messages"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
@@ -17,7 +17,7 @@ import (
 // journal has the decision in each case, and that is the authority.
 
 // undriven names open holds of transactions that a journal knows as decided, and that no region drives or knows as ended.
-func (r *Scanner) undriven(ctx context.Context, rep *ScanReport, region, name string, page []openHold, known map[string]string) error {
+func (r *Scanner) undriven(ctx context.Context, rep *ScanReport, region, name string, page []findings.OpenHold, known map[string]string) error {
 	for i := range page {
 		h := &page[i]
 		class, why := notDriven(known[h.Gid])
@@ -30,9 +30,9 @@ func (r *Scanner) undriven(ctx context.Context, rep *ScanReport, region, name st
 			return fmt.Errorf("the decision of %q in %s: %w", h.Gid, owner, err)
 		}
 		if row.Row != nil {
-			h.Decided = DecisionName(row.Row.Phase.Commit())
+			h.Decided = findings.DecisionName(row.Row.Phase.Commit())
 		}
-		f := h.finding(class, region, name)
+		f := h.Finding(class, region, name)
 		f.Text = fmt.Sprintf("hold %s %s, open since %d, is of a transaction that nobody drives: %s, and by the journal of %s its decision is %s", h.ID, h.Effect, h.Since, why, owner, cmp.Or(h.Decided, "not known"))
 		if row.Row != nil && row.Sound {
 			f.Repair = putBack
@@ -90,7 +90,7 @@ func (rep *ScanReport) branchesFound(region, participant string) map[[2]string]b
 
 // leftOpen judges open holds of transactions that have ended before this look's window, as their own window would today: a
 // participant that was set back since has them open again.
-func (r *Scanner) leftOpen(ctx context.Context, rep *ScanReport, region, name string, page []openHold, known map[string]string) error {
+func (r *Scanner) leftOpen(ctx context.Context, rep *ScanReport, region, name string, page []findings.OpenHold, known map[string]string) error {
 	found := rep.branchesFound(region, name)
 	for i := range page {
 		h := &page[i]
@@ -115,8 +115,8 @@ func (r *Scanner) leftOpen(ctx context.Context, rep *ScanReport, region, name st
 			continue // its record cannot be read: it is found and set right first
 		}
 		if !kept { // a person ends it
-			h.Decided = DecisionName(row.Row.Phase.Commit())
-			f = h.finding(LostCancel, region, name)
+			h.Decided = findings.DecisionName(row.Row.Phase.Commit())
+			f = h.Finding(LostCancel, region, name)
 			if row.Row.Phase.Commit() {
 				f.Class = LostConfirm
 			}
@@ -168,7 +168,7 @@ func (r *Scanner) branchOf(tx *Finished, name, branch string) *asked {
 
 // unnamed finds a hold of a branch that its transaction, which ended at a time, does not have: it was registered too late for the decision,
 // or forged, and nobody ends it.
-func (r *Scanner) unnamed(ctx context.Context, rep *ScanReport, region, name string, h *openHold, at int64) (*Finding, error) {
+func (r *Scanner) unnamed(ctx context.Context, rep *ScanReport, region, name string, h *findings.OpenHold, at int64) (*Finding, error) {
 	tx, err := r.FinishedAt(ctx, region, h.Gid, at)
 	if err != nil || tx == nil || !tx.Applied || r.branchOf(tx, name, h.Branch) != nil {
 		return nil, err
@@ -176,22 +176,7 @@ func (r *Scanner) unnamed(ctx context.Context, rep *ScanReport, region, name str
 	if altered, _, err := r.altered(ctx, rep, region, h.Gid); err != nil || altered {
 		return nil, err
 	}
-	f := h.finding(PhantomHold, region, name)
+	f := h.Finding(PhantomHold, region, name)
 	f.Text = fmt.Sprintf("hold %s %s, open since %d, is of branch %q, which its transaction does not have; that ended at %d", h.ID, h.Effect, h.Since, h.Branch, at)
 	return f, nil
-}
-
-// ofHold says whether a finding is of a hold, and not of a record.
-func (f *Finding) ofHold() bool {
-	var h openHold
-	return json.Unmarshal(f.Evidence, &h) == nil && h.ID != "" && h.Since != 0
-}
-
-// decided is how the transaction of a finding's hold was decided, where a person may end it so; "" elsewhere.
-func (f *Finding) decided() string {
-	var h openHold
-	if json.Unmarshal(f.Evidence, &h) != nil || h.ID == "" {
-		return ""
-	}
-	return map[string]string{DecisionName(true): Confirm, DecisionName(false): Cancel}[h.Decided]
 }

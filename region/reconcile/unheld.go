@@ -8,6 +8,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/region/format"
 	"github.com/lockstep-tx/lockstep/region/protocol"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/findings"
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/messages"
 	"github.com/lockstep-tx/lockstep/region/rowdiff"
 )
@@ -100,9 +101,9 @@ func (r *Scanner) lostHold(ctx context.Context, rep *ScanReport, region, name st
 		return true, nil
 	}
 	f := Finding{Class: EffectMissing, Region: region, Gid: b.Gid, Branch: b.Branch, Participant: name, Slot: tx.Slot, Account: want[0].Legs[0].Account,
-		Text: fmt.Sprintf("the decision is %s, and the barrier has the try and no end of it, but the books have no hold: neither a confirm nor a cancel finds anything to end", DecisionName(tx.Commit))}
-	f.SetDifferences(rowdiff.Of("hold", rowdiff.Missing, "one that "+want[0].Legs[0].String()))
-	f.Propose("make the hold again behind its barrier row", restore{Gid: b.Gid, Branch: b.Branch, Op: "try", What: "effect", Path: a.rest, Payload: a.b.Payload})
+		Text: fmt.Sprintf("the decision is %s, and the barrier has the try and no end of it, but the books have no hold: neither a confirm nor a cancel finds anything to end", findings.DecisionName(tx.Commit))}
+	findings.SetDifferences(&f, rowdiff.Of("hold", rowdiff.Missing, "one that "+want[0].Legs[0].String()))
+	findings.Propose(&f, "make the hold again behind its barrier row", findings.Restore{Gid: b.Gid, Branch: b.Branch, Op: "try", What: "effect", Path: a.rest, Payload: a.b.Payload})
 	rep.Findings = append(rep.Findings, f)
 	return true, nil
 }

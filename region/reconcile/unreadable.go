@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/findings"
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/messages"
 	"github.com/lockstep-tx/lockstep/region/rowdiff"
 	"github.com/lockstep-tx/lockstep/region/slot"
@@ -29,9 +30,9 @@ func (r *Scanner) unreadableRows(ctx context.Context, rep *ScanReport, region st
 		if reported[row.Gid] {
 			continue
 		}
-		f := Finding{Class: RecordAltered, Region: region, Gid: row.Gid, Slot: slot.Of(row.Gid), Scan: scanNotes{At: row.At},
+		f := Finding{Class: RecordAltered, Region: region, Gid: row.Gid, Slot: slot.Of(row.Gid), Scan: findings.ScanNotes{At: row.At},
 			Text: fmt.Sprintf("the journal of %s has a row that cannot be decoded, so its branches are not compared: %s", region, row.Cause)}
-		f.SetDifferences(rowdiff.Of("journal row", "unreadable", "a record"))
+		findings.SetDifferences(&f, rowdiff.Of("journal row", "unreadable", "a record"))
 		if err := r.proposeIntactCopy(ctx, rep, &f); err != nil {
 			rep.skip("%v", err)
 		}
@@ -50,7 +51,7 @@ func (r *Scanner) proposeIntactCopy(ctx context.Context, rep *ScanReport, f *Fin
 			return fmt.Errorf("record of %q in %s: %w", f.Gid, region, err)
 		}
 		if row.Row != nil && row.Row.Finish.Seq > 0 && row.Sound {
-			return f.restoredFrom(row, region)
+			return restoredFrom(f, row, region)
 		}
 	}
 	return nil
@@ -65,7 +66,7 @@ func (rep *ScanReport) unreadablePayload(at messages.Place, a *asked, want *mess
 	f := Finding{Class: NotCompared, Region: at.Region, Participant: at.Participant, Facts: "the participant cannot read some payloads",
 		Text: fmt.Sprintf("%s in %s cannot read the payloads of some committed branches, such as %s of %s, so their amounts are not compared",
 			at.Participant, at.Region, a.b.ID, a.tx.Gid)}
-	f.SetDifferences(rowdiff.Of("payload", want.Error, "one that the participant reads"))
+	findings.SetDifferences(&f, rowdiff.Of("payload", want.Error, "one that the participant reads"))
 	rep.Findings = append(rep.Findings, f)
 }
 
@@ -78,27 +79,13 @@ func (w *Scheduler) passOver(ctx context.Context, rep *ScanReport, s Span) error
 		return nil
 	}
 	f := Finding{Class: NotCompared, Region: "all", Of: s}
-	f.describePeriod()
+	findings.DescribePeriod(&f)
 	saved, err := Save(ctx, w.Arbiter, []Finding{f}, time.Now())
 	if err != nil {
 		return fmt.Errorf("record a period that was never compared: %w", err)
 	}
 	rep.Findings = saved
 	return nil
-}
-
-func (f *Finding) describePeriod() {
-	instant := func(millis int64) string { return time.UnixMilli(millis).UTC().Format(time.RFC3339) }
-	f.Text = fmt.Sprintf("transactions that finished between %s and %s expired (--keep-finished) before a scan had compared them", instant(f.Of.From), instant(f.Of.To))
-	f.SetDifferences(rowdiff.Of("compared", false, true))
-}
-
-// extendPeriod keeps the period of an unresolved finding that f replaces.
-func (f *Finding) extendPeriod(was *Finding) {
-	if f.Class == NotCompared && f.Rest == "" && f.Of.To > 0 && was.Stands() {
-		f.Of.Join(was.Of)
-		f.describePeriod()
-	}
 }
 
 // OldestInFlight returns when the oldest transaction finished that was not compared, because it is still replicating. ok is false without one.

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/lockstep-tx/lockstep/region/protocol"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/findings"
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/messages"
 	"github.com/lockstep-tx/lockstep/region/registry"
 	"github.com/lockstep-tx/lockstep/region/rowdiff"
@@ -52,8 +53,8 @@ func (r *Scanner) unnamedPostings(ctx context.Context, rep *ScanReport, database
 }
 
 // unreplicated reports the regions that lack an unnamed posting of a page.
-func (r *Scanner) unreplicated(ctx context.Context, rep *ScanReport, at messages.Place, page []openHold, compared gidSets) error {
-	postings, keys := map[messages.BranchKey]*openHold{}, make([]messages.BranchKey, len(page))
+func (r *Scanner) unreplicated(ctx context.Context, rep *ScanReport, at messages.Place, page []findings.OpenHold, compared gidSets) error {
+	postings, keys := map[messages.BranchKey]*findings.OpenHold{}, make([]messages.BranchKey, len(page))
 	for i := range page {
 		keys[i] = messages.BranchKey{Gid: page[i].Gid, Branch: page[i].Branch}
 		postings[keys[i]] = &page[i]
@@ -80,7 +81,7 @@ func (r *Scanner) unreplicated(ctx context.Context, rep *ScanReport, at messages
 }
 
 // judgeUnnamed judges a posting that a region did not have a moment ago.
-func (r *Scanner) judgeUnnamed(ctx context.Context, rep *ScanReport, source messages.Place, region string, h *openHold) error {
+func (r *Scanner) judgeUnnamed(ctx context.Context, rep *ScanReport, source messages.Place, region string, h *findings.OpenHold) error {
 	row, err := r.Row(ctx, rep, region, h.Gid)
 	if err != nil {
 		return fmt.Errorf("the record of %q in %s: %w", h.Gid, region, err)
@@ -114,10 +115,10 @@ func (r *Scanner) judgeUnnamed(ctx context.Context, rep *ScanReport, source mess
 		Facts: "a posting is missing that no record names",
 		Text: fmt.Sprintf("%s lacks branch %s of %s, which %s in %s; no record names that branch at %s, so it will not replicate",
 			region, h.Branch, h.Gid, h.Effect, source.Region, source.Participant)}
-	f.SetDifferences(rowdiff.Of("entry.state", rowdiff.Missing, protocol.Posted))
+	findings.SetDifferences(&f, rowdiff.Of("entry.state", rowdiff.Missing, protocol.Posted))
 	if r.Owners[slot.Of(h.Account)].Region == region && r.hasAllBranches(tx) {
 		f.Text += "; the account's home is " + region + ", so --repair cancel can remove the posting from " + source.Region
-		if f.Evidence, err = json.Marshal(removal{Do: "remove", Region: source.Region, Gid: h.Gid, Branch: h.Branch, Account: h.Account}); err != nil {
+		if f.Evidence, err = json.Marshal(findings.Removal{Do: "remove", Region: source.Region, Gid: h.Gid, Branch: h.Branch, Account: h.Account}); err != nil {
 			return err
 		}
 	}
@@ -131,18 +132,9 @@ func (r *Scanner) hasAllBranches(tx *Finished) bool {
 		!slices.ContainsFunc(tx.Branches, func(b FinishedBranch) bool { return strings.HasSuffix(b.URL, protocol.Settle) })
 }
 
-// removal is the evidence of a posting that only a replica has. It is also the request to that replica.
-type removal struct {
-	Do      string `json:"do"`
-	Region  string `json:"region"`
-	Gid     string `json:"gid"`
-	Branch  string `json:"branch"`
-	Account string `json:"account"`
-}
-
 // removeUnreplicated carries out an operator's decision. The participant refuses it if it has become the account's home.
 func (r *Repairer) removeUnreplicated(ctx context.Context, f *Finding) (string, error) {
-	var order removal
+	var order findings.Removal
 	if err := json.Unmarshal(f.Evidence, &order); err != nil {
 		return "", fmt.Errorf("the finding's evidence: %w", err)
 	}
@@ -168,7 +160,7 @@ func (r *Repairer) removeUnreplicated(ctx context.Context, f *Finding) (string, 
 	if !answer.NeedsImport {
 		return outcome, nil
 	}
-	if atReplica.Evidence, err = json.Marshal(accountRepair{Do: "import", Account: f.Account, From: f.Region}); err != nil {
+	if atReplica.Evidence, err = json.Marshal(findings.AccountRepair{Do: "import", Account: f.Account, From: f.Region}); err != nil {
 		return "", err
 	}
 	if outcome, err = r.mendAccount(ctx, &atReplica); err != nil {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/region/arbiter"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/findings"
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/messages"
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/remote"
 )
@@ -215,10 +216,10 @@ func (w *Scheduler) keep(ctx context.Context, rec *Scanner, rep *ScanReport, beg
 	}
 	found, err := rep.Findings, error(nil)
 	if w.Interval > 0 {
-		found, err = withoutRepaired(ctx, w.Arbiter, found, began)
+		found, err = findings.WithoutRepaired(ctx, w.Arbiter, found, began)
 	}
 	if err == nil {
-		found, err = saveOnce(ctx, w.Arbiter, found, time.Now()) // A retry could reopen a finding that was just repaired.
+		found, err = findings.SaveOnce(ctx, w.Arbiter, found, time.Now()) // A retry could reopen a finding that was just repaired.
 	}
 	if err != nil {
 		rep.skip("what was found is not written down yet: %v", err)

@@ -1,18 +1,16 @@
-package reconcile
+// Package findings defines findings and their evidence, stores them in the arbiter and limits their number.
+package findings
 
 import (
-	"bytes"
 	"cmp"
-	"context"
 	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
-	"errors"
 	"fmt"
-	"time"
+	"slices"
+	"strconv"
 
-	"github.com/lockstep-tx/lockstep/coordinator/record"
-	"github.com/lockstep-tx/lockstep/region/arbiter"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/messages"
 	"github.com/lockstep-tx/lockstep/region/rowdiff"
 )
 
@@ -128,16 +126,16 @@ type Finding struct {
 	Decision *Decision `json:"decision,omitempty"`
 	// Rest: it stands for findings of its class at its participant that are not listed, for there are too many: open, for those that have
 	// a repair, or quarantined. Of is when their transactions finished; empty where they have no time.
-	Rest Status `json:"rest,omitempty"`
-	Of   Span   `json:"of,omitzero"`
+	Rest Status        `json:"rest,omitempty"`
+	Of   messages.Span `json:"of,omitzero"`
 
 	rev int64
 	// Scan is for Lockstep's own use, and is not stored.
-	Scan scanNotes `json:"-"`
+	Scan ScanNotes `json:"-"`
 }
 
-// scanNotes is what one run knows about a finding.
-type scanNotes struct {
+// ScanNotes is what one run knows about a finding.
+type ScanNotes struct {
 	// At is when its transaction finished, in Unix milliseconds, or 0.
 	At int64
 	// Absent means that the participant has no trace of the branch.
@@ -145,14 +143,14 @@ type scanNotes struct {
 	// Shifts has the excess debits and credits of the branch's entries, by account.
 	Shifts map[string][2]int64
 	// Beside has the records that may have to be restored with this one.
-	Beside *together
+	Beside *Together
 }
 
 // Stands says whether a finding waits for a repair or for a person.
 func (f *Finding) Stands() bool { return f.Status == Open || f.Status == Quarantined }
 
-// identify gives a finding the id of its fact: the same drift found again is the same finding.
-func (f *Finding) identify() {
+// Identify gives a finding the id of its fact: the same drift found again is the same finding.
+func Identify(f *Finding) {
 	if f.Rest != "" && f.ID != "" {
 		return // its time grows
 	}
@@ -167,157 +165,52 @@ func (f *Finding) identify() {
 	f.ID = hex.EncodeToString(sum[:6])
 }
 
-const driftTable = "drift"
-
-// findingPurpose is part of the stored format. Findings are encrypted because their evidence contains payloads.
-const findingPurpose = "finding"
-
-// evidenceMax bounds what of a finding's evidence is kept: the arbiter takes 1.5 MiB at once, and payloads of 900 KiB come to 1.2 as text.
-const evidenceMax = 1_400_000
-
-// fit leaves out evidence that the arbiter would not take: the finding is known, and a person's.
-func (f *Finding) fit() {
-	if c := f.Comparison; c != nil && len(c.Actual)+len(c.Expected) > 32<<10 {
-		f.Comparison = nil
-	}
-	if n := len(f.Evidence); n > evidenceMax {
-		f.Evidence, f.Repair, f.Text = nil, "", fmt.Sprintf("%s; its evidence has %d bytes, which is too much to be kept", f.Text, n)
-	}
-}
-
-// saveAttempts limits how often Save starts again because another scan stored the same findings.
-const saveAttempts = 5
-
-// Save stores findings. A known finding keeps the time at which it was first found, and a repaired one is opened again.
-// If another writer changes a finding at the same time, Save merges with that change.
-func Save(ctx context.Context, a *arbiter.Arbiter, found []Finding, at time.Time) (saved []Finding, err error) {
-	for range saveAttempts {
-		if saved, err = saveOnce(ctx, a, found, at); !errors.Is(err, arbiter.ErrChanged) {
-			break
-		}
-	}
-	return saved, err
-}
-
-// saveOnce stores every finding that no other writer changes meanwhile. Its error names the others.
-func saveOnce(ctx context.Context, a *arbiter.Arbiter, found []Finding, at time.Time) ([]Finding, error) {
-	found = kept(found)
-	known, err := List(ctx, a)
-	if err != nil {
-		return nil, err
-	}
-	stillSetBack(found, known)
-	found = listed(found, known)
-	by := map[string]Finding{}
-	for _, f := range known {
-		by[f.ID] = f
-	}
-	var changed []error
-	for i := range found {
-		f := &found[i]
-		f.identify()
-		f.refuseWrongSource(known)
-		f.fit()
-		f.FoundMillis, f.Status = at.UnixMilli(), Open
-		if f.Repair == "" {
-			f.Status = Quarantined
-		}
-		if was, ok := by[f.ID]; ok {
-			f.rev = was.rev
-			if was.Status != Repaired {
-				f.FoundMillis = was.FoundMillis
-			}
-			f.extendPeriod(&was)
-			f.goesOn(&was)
-			if alike(f, &was) {
-				continue
-			}
-		}
-		if err := f.put(ctx, a); errors.Is(err, arbiter.ErrChanged) {
-			changed = append(changed, err)
-		} else if err != nil {
-			return nil, err
-		}
-	}
-	return found, errors.Join(append(changed, forget(ctx, a, known, found, at))...)
-}
-
 // FactsOf are what a decision was of: the text, where that says nothing that other payments change.
-func (f *Finding) FactsOf() string { return cmp.Or(f.Facts, f.Text) }
-
-// goesOn takes over what was made of a finding, as long as its facts are the same: others are to be decided anew.
-func (f *Finding) goesOn(was *Finding) {
-	if f.withinAccepted(was) {
-		f.Facts = was.Facts
-	}
-	if was.FactsOf() != f.FactsOf() && (was.Facts != "" || was.Text != f.Text) { // one of an earlier version has its text alone
-		return
-	}
-	switch {
-	case was.Status == Accepted:
-		f.Status, f.Outcome, f.Decision = was.Status, was.Outcome, was.Decision
-	case was.Status != Repaired && alike(was.Evidence, f.Evidence):
-		f.Outcome, f.Refused, f.Failed, f.Decision = was.Outcome, was.Refused, was.Failed, was.Decision
-		if f.givenUp() {
-			f.Status = Quarantined
-		}
-	}
-}
-
-// alike says whether two values are stored alike.
-func alike(a, b any) bool {
-	x, err := json.Marshal(a)
-	y, err2 := json.Marshal(b)
-	return err == nil && err2 == nil && bytes.Equal(x, y)
-}
-
-func (f *Finding) put(ctx context.Context, a *arbiter.Arbiter) error {
-	value, err := json.Marshal(f)
-	if err == nil {
-		value, err = record.Encrypt(findingPurpose, value)
-	}
-	if err != nil {
-		return err
-	}
-	rev, err := a.Put(ctx, driftTable, arbiter.Row{Key: f.ID, Value: value, Rev: f.rev})
-	if errors.Is(err, arbiter.ErrChanged) {
-		return fmt.Errorf("finding %s was changed by another run: %w", f.ID, err)
-	}
-	f.rev = rev
-	return err
-}
-
-// decode reads what put stored.
-func (f *Finding) decode(stored []byte) error {
-	value, err := record.Decrypt(findingPurpose, stored)
-	if err != nil {
-		return err
-	}
-	return json.Unmarshal(value, f)
-}
+func FactsOf(f *Finding) string { return cmp.Or(f.Facts, f.Text) }
 
 // IsLostTransaction reports whether the finding is a participant's posting or hold whose transaction no region knows.
 func (f *Finding) IsLostTransaction() bool {
 	return f.Class == TxMissing && f.Participant != "" && f.Repair == ""
 }
 
-// WatchFindings calls changed at once, and after the findings have changed, until ctx ends.
-func WatchFindings(ctx context.Context, a *arbiter.Arbiter, changed func()) {
-	a.Watch(ctx, driftTable, changed)
+// Comparison holds the two records of a finding, for display. Neither contains a payload.
+type Comparison struct {
+	// Actual is the record in the finding's region. It is null if that record is missing.
+	Actual   json.RawMessage `json:"actual"`
+	Expected json.RawMessage `json:"expected"`
+	// Source says where Expected comes from.
+	Source string `json:"source"`
 }
 
-// List reads all findings.
-func List(ctx context.Context, a *arbiter.Arbiter) ([]Finding, error) {
-	rows, err := a.List(ctx, driftTable, "")
-	if err != nil {
-		return nil, err
+// SetDifferences replaces the finding's differences.
+func SetDifferences(f *Finding, found ...rowdiff.Difference) {
+	f.Differences = slices.Clone(found[:min(len(found), rowdiff.MaxListed)])
+}
+
+// Describe returns the finding's text with its differences.
+func (f *Finding) Describe() string {
+	if len(f.Differences) == 0 {
+		return f.Text
 	}
-	out := make([]Finding, len(rows))
-	for i, row := range rows {
-		if err := out[i].decode(row.Value); err != nil {
-			return nil, fmt.Errorf("finding %s: %w", row.Key, err)
+	return f.Text + " [" + rowdiff.Join(f.Differences) + "]"
+}
+
+// SetComparison sets the finding's comparison, and its differences from that. A record that cannot be encoded is shown as the error.
+func SetComparison(f *Finding, name string, actual, expected any, source string) {
+	encode := func(record any) json.RawMessage {
+		raw, err := json.Marshal(record)
+		if err != nil {
+			return strconv.AppendQuote(nil, err.Error())
 		}
-		out[i].rev = row.Rev
+		return raw
 	}
-	return out, nil
+	f.Comparison = &Comparison{encode(actual), encode(expected), source}
+	SetDifferences(f, rowdiff.JSON(name, string(f.Comparison.Actual), string(f.Comparison.Expected))...)
+}
+
+// MakesUnusable reports whether a finding means that its account's balance in its region may be wrong, with no source there to tell.
+func (f *Finding) MakesUnusable() bool {
+	lacksPosting := f.Class == LostConfirm || f.Class == EffectMissing || f.Class == Unreplicated
+	hasWrongRecord := f.Class == AmountAltered && f.Gid == "" && (f.Repair == "" || ImportsFrom(f) != "")
+	return f.Stands() && f.Participant != "" && f.Account != "" && (lacksPosting || hasWrongRecord)
 }
