@@ -8,6 +8,7 @@ import (
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/findings"
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/messages"
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/remote"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/repair"
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/serve"
 )
 
@@ -97,3 +98,9 @@ func CloseJournalSetBack(ctx context.Context, a *arbiter.Arbiter, region string,
 
 // Refusal is for the errors of an Asker: Is says by it what the status that a region has answered means.
 func Refusal(status int, target error) bool { return remote.Refusal(status, target) }
+
+// RejectedValue returns the participant's remedy if a repair has failed with protocol.CauseRejectedValue, and otherwise "".
+func RejectedValue(err error) string { return repair.RejectedValue(err) }
+
+// Plan sorts the findings that have a repair into the order in which they are repaired.
+func Plan(all []Finding) []Finding { return repair.Plan(all) }

@@ -1,13 +1,10 @@
 package reconcile
 
 import (
-	"context"
-	"encoding/json"
 	"fmt"
 	"maps"
 	"slices"
 
-	"github.com/lockstep-tx/lockstep/region/protocol"
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/findings"
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/messages"
 	"github.com/lockstep-tx/lockstep/region/rowdiff"
@@ -147,38 +144,4 @@ func (all regionDigests) judge(f *Finding, home string, explained bool) string {
 		return fmt.Sprintf("has an invalid row in lockstep_entry for branch %s of %s; review it, and delete it if no such transaction exists", local.Damaged[0].Branch, local.Damaged[0].Gid)
 	}
 	return ""
-}
-
-// mendAccount sends a finding's repair to its participant. For an import it first fetches the source's current record.
-func (r *Repairer) mendAccount(ctx context.Context, f *Finding) (string, error) {
-	var order findings.AccountRepair
-	if err := json.Unmarshal(f.Evidence, &order); err != nil {
-		return "", fmt.Errorf("the finding's evidence: %w", err)
-	}
-	switch order.Do {
-	case "import":
-	case "unblock":
-		if err := r.restoreReleasedHolds(ctx, f); err != nil {
-			return "", err
-		}
-		fallthrough
-	case "fence", "track", "format":
-		return r.atParticipant(ctx, f, protocol.Repair)
-	default:
-		return r.atParticipant(ctx, f, protocol.Mend)
-	}
-	send := func(region string, request findings.AccountRepair) (_ string, err error) {
-		at := *f
-		at.Region = region
-		if at.Evidence, err = json.Marshal(request); err != nil {
-			return "", err
-		}
-		return r.atParticipant(ctx, &at, protocol.Mend)
-	}
-	source, err := send(order.From, findings.AccountRepair{Do: "export", Account: order.Account, Transfer: order.Transfer})
-	if err != nil {
-		return "", fmt.Errorf("read account %s in %s: %w", order.Account, order.From, err)
-	}
-	order.Source = json.RawMessage(source)
-	return send(f.Region, order)
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/region/protocol"
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/drifttest"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/repair"
 	"github.com/lockstep-tx/lockstep/region/registry"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
@@ -179,7 +180,7 @@ func TestAWatchAddsNoFindingToOneThatExplainsTheAccount(t *testing.T) {
 	if found := scanWindows(t, w, func() {}); len(found) != 1 || found[0].Class != NeverTried {
 		t.Fatalf("the findings are %+v", found)
 	}
-	if err := new(Repairer).Decide(t.Context(), w.Arbiter, &saved[0], Decision{What: Accept}); err != nil {
+	if err := new(repair.Repairer).Decide(t.Context(), w.Arbiter, &saved[0], Decision{What: Accept}); err != nil {
 		t.Fatal(err)
 	}
 	if found := scanWindows(t, w, func() {}); len(found) > 0 {

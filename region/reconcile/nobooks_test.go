@@ -19,6 +19,7 @@ import (
 	"github.com/lockstep-tx/lockstep/region/protocol"
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/drifttest"
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/findings"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/repair"
 )
 
 // bare are participants with apply whose books cannot be asked: all that is known of their branches is the barrier's rows. The
@@ -135,7 +136,7 @@ func TestARecordThatNoChainProvesMovesNoMoney(t *testing.T) {
 		}
 		var sent []string
 		r.HTTP = &http.Client{Transport: drifttest.Heard{Paths: &sent}}
-		if _, err := r.repairer().asDecided(t.Context(), &f); err != nil || len(sent) != 1 || !strings.HasSuffix(sent[0], "/apply") {
+		if _, err := r.repairer().AsDecided(t.Context(), &f); err != nil || len(sent) != 1 || !strings.HasSuffix(sent[0], "/apply") {
 			t.Errorf("a person has it sent: %q, %v", sent, err)
 		}
 	}
@@ -179,7 +180,7 @@ func TestABarrierRowProvesNoAmount(t *testing.T) {
 	}
 	var sent []string
 	r.HTTP = &http.Client{Transport: drifttest.Heard{Paths: &sent}}
-	err = (&Repairer{Client: r.Client, Owners: r.Owners}).Decide(t.Context(), a, f, Decision{What: Confirm, Reason: "the client was told so", Who: "ann"})
+	err = (&repair.Repairer{Client: r.Client, Owners: r.Owners}).Decide(t.Context(), a, f, Decision{What: Confirm, Reason: "the client was told so", Who: "ann"})
 	if err != nil || len(sent) != 1 || !strings.HasSuffix(sent[0], "/lockstep/restore") {
 		t.Errorf("a person has it done: %q, %v", sent, err)
 	}
@@ -249,11 +250,11 @@ func TestOnlyAnOperatorResendsABranchWhoseRowsMayBeCleaned(t *testing.T) {
 	r.HTTP = &http.Client{Transport: cleaned{drifttest.Heard{Paths: &sent}}}
 	f := &Finding{Class: LostConfirm, Status: Open, Region: "west", Participant: "ledger", Gid: string(p.Rows[12].Gid), Branch: "01"}
 	findings.Propose(f, "send the confirm again", findings.Resend{Path: "/pay/confirm", Commit: true})
-	if _, err := r.repairer().repair(t.Context(), f); !errors.Is(err, ErrRefused) || len(sent) > 0 {
+	if _, err := r.repairer().Repair(t.Context(), f); !errors.Is(err, ErrRefused) || len(sent) > 0 {
 		t.Errorf("an automatic repair sent %q; error: %v", sent, err)
 	}
 	f.Status = Quarantined
-	if _, err := r.repairer().repair(t.Context(), f); err != nil || len(sent) != 1 {
+	if _, err := r.repairer().Repair(t.Context(), f); err != nil || len(sent) != 1 {
 		t.Errorf("an operator's repair sent %q; error: %v", sent, err)
 	}
 }

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/findings"
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/messages"
 	"github.com/lockstep-tx/lockstep/region/rowdiff"
@@ -56,16 +55,4 @@ func (r *Scanner) setBackTo(ctx context.Context, rep *ScanReport, region, origin
 		}
 		rep.Findings = append(rep.Findings, f)
 	}
-}
-
-// inChain sorts findings of records into the order of their events: one that is restored must follow what is there.
-func inChain(list []Finding) {
-	seq := func(f *Finding) uint64 {
-		var row engine.Row
-		if json.Unmarshal(f.Evidence, &row) != nil {
-			return 0
-		}
-		return row.Decision.Seq
-	}
-	slices.SortStableFunc(list, func(a, b Finding) int { return cmp.Or(cmp.Compare(a.Slot, b.Slot), cmp.Compare(seq(&a), seq(&b))) })
 }

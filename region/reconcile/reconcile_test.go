@@ -105,7 +105,7 @@ func TestOneRecordThatDiffersIsFoundNamedAndRestored(t *testing.T) {
 				t.Fatalf("%+v", f)
 			}
 			for range 2 { // a repair can be repeated
-				if _, err := newReconciler(p).repairer().repair(t.Context(), &f); err != nil {
+				if _, err := newReconciler(p).repairer().Repair(t.Context(), &f); err != nil {
 					t.Fatal(err)
 				}
 			}

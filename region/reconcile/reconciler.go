@@ -18,6 +18,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/region/arbiter"
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/remote"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/repair"
 	"github.com/lockstep-tx/lockstep/region/registry"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
@@ -78,9 +79,9 @@ func (r *Reconciler) scanner() *Scanner {
 	return s
 }
 
-func (r *Reconciler) repairer() *Repairer {
+func (r *Reconciler) repairer() *repair.Repairer {
 	rescan := func(ctx context.Context, from, to int64) ([]Finding, error) { return r.scanner().rescan(ctx, from, to) }
-	return &Repairer{Client: r.client(), Owners: r.Owners, Rescan: rescan}
+	return &repair.Repairer{Client: r.client(), Owners: r.Owners, Rescan: rescan}
 }
 
 // LeaveOut stops asking regions that are lost. Otherwise every comparison that needs them waits.

@@ -2,8 +2,6 @@ package reconcile
 
 import (
 	"context"
-	"encoding/json"
-	"errors"
 	"fmt"
 	"maps"
 	"net/url"
@@ -11,15 +9,11 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/findings"
-	"github.com/lockstep-tx/lockstep/region/reconcile/internal/remote"
 	"github.com/lockstep-tx/lockstep/region/rowdiff"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
-// overrulePath stores a committed record beside an abort. It first checks that every branch is posted, so a forged record does not spread.
-const overrulePath = "/v1/region/divergence/overrule"
-
-// This section finds a journal that reports an abort although a settlement has committed the transaction.
+// This file finds a journal that reports an abort although a settlement has committed the transaction.
 // A settlement is in no hash chain, so a journal that is rebuilt from other regions' events lacks it.
 
 // settlements compares all settlements of the regions that have answered, whatever the scan's window. There are few.
@@ -76,25 +70,4 @@ func (rep *ScanReport) awaitsSettlement(region, gid string) bool {
 		}
 	}
 	return false
-}
-
-func (r *Repairer) copySettlement(ctx context.Context, f *Finding) (string, error) {
-	var evidence findings.Settlement
-	if err := json.Unmarshal(f.Evidence, &evidence); err != nil {
-		return "", fmt.Errorf("the finding's evidence: %w", err)
-	}
-	var result struct{ Error string }
-	raw, err := r.Post(ctx, f.Region, overrulePath+"?gid="+url.QueryEscape(f.Gid), evidence.Committed)
-	if err == nil {
-		err = json.Unmarshal(raw, &result)
-	}
-	switch {
-	case err != nil:
-		return "", err
-	case result.Error != "":
-		return "", fmt.Errorf("%w: %s", remote.ErrFailed, result.Error)
-	case !r.HasSettlement(ctx, f.Region, f.Gid):
-		return "", errors.New("the settlement could not be read back")
-	}
-	return "the journal now reports the commit", nil
 }

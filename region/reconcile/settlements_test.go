@@ -11,6 +11,7 @@ import (
 	"github.com/lockstep-tx/lockstep/region/arbiter/arbitertest"
 	"github.com/lockstep-tx/lockstep/region/journal/sample"
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/drifttest"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/repair"
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/serve"
 )
 
@@ -29,7 +30,7 @@ func TestARebuiltJournalGetsItsSettlementsBack(t *testing.T) {
 	check(err)
 	check(p.East.Journal.Overrule(ctx, committed))
 	posted := false
-	p.West.Mux.HandleFunc("POST "+overrulePath, func(w http.ResponseWriter, r *http.Request) {
+	p.West.Mux.HandleFunc("POST "+repair.OverrulePath, func(w http.ResponseWriter, r *http.Request) {
 		if !posted {
 			serve.WriteAnswer(w, map[string]string{"error": "a branch is missing"}, nil)
 			return

@@ -3,17 +3,12 @@ package reconcile
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
-	"net/http"
-	"slices"
 	"strings"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/region/history"
-	"github.com/lockstep-tx/lockstep/region/protocol"
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/findings"
-	"github.com/lockstep-tx/lockstep/region/reconcile/internal/messages"
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/remote"
 	"github.com/lockstep-tx/lockstep/region/rowdiff"
 	"github.com/lockstep-tx/lockstep/region/slot"
@@ -91,48 +86,4 @@ func (s *stateScan) expectsRepair(region string, a *audit) bool {
 		}
 	}
 	return false
-}
-
-// restoreReleasedHolds gives a ledger the holds of the slot's last release again, because a refused adoption may have skipped some.
-func (r *Repairer) restoreReleasedHolds(ctx context.Context, f *Finding) error {
-	type release struct {
-		Epoch slot.Epoch
-		Data  json.RawMessage
-	}
-	owner := r.Owners[f.Slot]
-	if owner.Region != f.Region || owner.Forced() {
-		return nil
-	}
-	var last release
-	for _, region := range r.Regions {
-		endpoint := r.Participants(region)[f.Participant]
-		if endpoint == "" {
-			continue
-		}
-		raw, status, err := r.Call(ctx, nil, http.MethodGet, fmt.Sprintf("%s"+protocol.Released+"?slot=%d&epoch=%d&last=true", endpoint, f.Slot, owner.Epoch), nil, nil)
-		var found release
-		if err == nil {
-			err = json.Unmarshal(raw, &found)
-		}
-		if err != nil && status != http.StatusNotFound {
-			return err
-		}
-		if found.Epoch > last.Epoch {
-			last = found
-		}
-	}
-	var source struct{ Holds []json.RawMessage }
-	if last.Data != nil {
-		if err := json.Unmarshal(last.Data, &source); err != nil {
-			return fmt.Errorf("the release of slot %d: %w", f.Slot, err)
-		}
-	}
-	for holds := range slices.Chunk(source.Holds, messages.InspectAtOnce) {
-		order := *f
-		findings.Propose(&order, "", map[string]any{"do": "holds", "account": f.Account, "source": map[string]any{"holds": holds}})
-		if _, err := r.atParticipant(ctx, &order, protocol.Mend); err != nil {
-			return err
-		}
-	}
-	return nil
 }

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"net/url"
 	"slices"
 
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/findings"
@@ -54,27 +53,6 @@ func notDriven(known string) (class Class, why string) {
 		return StatusFlipped, "its record in the store cannot be read or contradicts it"
 	}
 	return "", ""
-}
-
-// driveOn has the region whose transaction it is put the record back from its journal and drive it: the same as an operator's retry.
-func (r *Repairer) driveOn(ctx context.Context, f *Finding) (string, error) {
-	known, err := r.Known(ctx, nil, []string{f.Gid}, "")
-	if err != nil {
-		return "", err
-	}
-	if what := known[f.Gid]; what == messages.KnownOpen || what == messages.KnownFinished {
-		return "its transaction is " + what + " again", nil // by the repair of another hold of it
-	}
-	owner := r.Owners[f.Slot].Region
-	row, err := r.Row(ctx, nil, owner, f.Gid)
-	if err != nil {
-		return "", err
-	}
-	if row.Row == nil || !row.Sound {
-		return "", fmt.Errorf("%w: %s has no decision of %q any more that its chain proves", ErrRefused, owner, f.Gid)
-	}
-	_, err = r.Post(ctx, owner, "/v1/transaction/retry?gid="+url.QueryEscape(f.Gid), nil)
-	return "driven on from its decision in " + owner, err
 }
 
 // branchesFound are a participant's branches that this run has findings of, by gid and branch.

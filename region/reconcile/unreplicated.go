@@ -132,43 +132,6 @@ func (r *Scanner) hasAllBranches(tx *Finished) bool {
 		!slices.ContainsFunc(tx.Branches, func(b FinishedBranch) bool { return strings.HasSuffix(b.URL, protocol.Settle) })
 }
 
-// removeUnreplicated carries out an operator's decision. The participant refuses it if it has become the account's home.
-func (r *Repairer) removeUnreplicated(ctx context.Context, f *Finding) (string, error) {
-	var order findings.Removal
-	if err := json.Unmarshal(f.Evidence, &order); err != nil {
-		return "", fmt.Errorf("the finding's evidence: %w", err)
-	}
-	lacking, err := r.NotPosted(ctx, nil, messages.Place{Region: f.Region, Participant: f.Participant}, []messages.BranchKey{{Gid: f.Gid, Branch: f.Branch}})
-	if err != nil {
-		return "", err
-	}
-	if len(lacking) == 0 {
-		return "", fmt.Errorf("%w: %s has the posting by now; scan again", ErrRefused, f.Region)
-	}
-	atReplica := *f
-	atReplica.Region = order.Region
-	outcome, err := r.atParticipant(ctx, &atReplica, protocol.Mend)
-	if err != nil {
-		return "", err
-	}
-	var answer struct {
-		NeedsImport bool `json:"needs_import"`
-	}
-	if err := json.Unmarshal([]byte(outcome), &answer); err != nil {
-		return "", fmt.Errorf("decode the answer of %s in %s: %w", f.Participant, order.Region, err)
-	}
-	if !answer.NeedsImport {
-		return outcome, nil
-	}
-	if atReplica.Evidence, err = json.Marshal(findings.AccountRepair{Do: "import", Account: f.Account, From: f.Region}); err != nil {
-		return "", err
-	}
-	if outcome, err = r.mendAccount(ctx, &atReplica); err != nil {
-		return "", fmt.Errorf("the posting's entry is removed in %s, but the account's state still includes it; repeat this decision to copy the state from %s: %w", order.Region, f.Region, err)
-	}
-	return outcome, nil
-}
-
 // hasBeenPosted reports whether the region of a finding of class Unreplicated now has the posting.
 func (r *Scanner) hasBeenPosted(ctx context.Context, f *Finding) bool {
 	lacking, err := r.NotPosted(ctx, &ScanReport{}, messages.Place{Region: f.Region, Participant: f.Participant}, []messages.BranchKey{{Gid: f.Gid, Branch: f.Branch}})
