@@ -1,14 +1,12 @@
 package reconcile
 
 import (
-	"fmt"
 	"testing"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/region/arbiter"
-	"github.com/lockstep-tx/lockstep/region/arbiter/arbitertest"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/compare"
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/drifttest"
-	"github.com/lockstep-tx/lockstep/region/reconcile/internal/findings"
 )
 
 // watchNumbered returns a watch over two regions. West's last account is altered.
@@ -54,8 +52,8 @@ func TestAStepCostsTheSameAtAnySize(t *testing.T) {
 		w, east, west := watchNumbered(t, total)
 		west.LastChanged.Store(true)
 		wantStep(t, w, 10_000, 0)
-		window := &ScanReport{}
-		if w.Scanner.fork(0).compareChanged(t.Context(), window, "cards", Span{From: 1, To: 2}); len(window.Findings) != 1 {
+		window := &compare.Report{}
+		if w.Scanner.Fork(0).CompareChanged(t.Context(), window, "cards", Span{From: 1, To: 2}); len(window.Findings) != 1 {
 			t.Fatalf("the changed account has the findings %+v", window.Findings)
 		}
 		costs = append(costs, east.Summarized.Load()+west.Summarized.Load())
@@ -106,79 +104,7 @@ func TestALongHistoryIsNotReadAgainByTheNextStep(t *testing.T) {
 		t.Errorf("the history was read %d times, and %d times after the next step; the pass is %+v", audits, more, again)
 	}
 	stepped := time.UnixMilli(pass.Stepped)
-	if !pass.rests(stepped.Add(49*time.Minute)) || pass.rests(stepped.Add(50*time.Minute)) || pass.rests(stepped.Add(-24*time.Hour)) {
+	if !compare.Rests(&pass, stepped.Add(49*time.Minute)) || compare.Rests(&pass, stepped.Add(50*time.Minute)) || compare.Rests(&pass, stepped.Add(-24*time.Hour)) {
 		t.Errorf("the pass %+v does not rest for 50 minutes", pass)
 	}
-}
-
-func TestAFullScanReadsEachAccountOnce(t *testing.T) {
-	for _, unpaged := range []bool{false, true} {
-		t.Run(fmt.Sprint("unpaged=", unpaged), func(t *testing.T) {
-			table, east, west := drifttest.NumberedCards(t, 2500)
-			r := newScanner(drifttest.NewPair(t, 0, 0))
-			r.Table = table
-			west.Reversed = true
-			west.Unpaged = unpaged
-			r.Concurrent = true
-			rep, err := r.Detect(t.Context(), drifttest.Base, drifttest.Base+1)
-			if err != nil || len(rep.Skipped) > 0 || len(rep.Findings) != 1 || east.Summarized.Load() != 2500 || west.Summarized.Load() != 2500 {
-				t.Fatalf("read %d and %d accounts: %+v, %v", east.Summarized.Load(), west.Summarized.Load(), rep, err)
-			}
-		})
-	}
-}
-
-func TestAFullScanClosesAllFindingsThatItDisproves(t *testing.T) {
-	defer func(was int) { findings.ListedMax = was }(findings.ListedMax)
-	findings.ListedMax = askedAgainMax + 10
-	table, _, west := drifttest.NumberedCards(t, 300)
-	r := newScanner(drifttest.NewPair(t, 0, 0))
-	r.Table = table
-	a, _ := arbitertest.Start(t)
-	west.AlteredFrom.Store(0)
-	rep, err := r.Detect(t.Context(), drifttest.Base, drifttest.Base+1)
-	if err == nil {
-		_, err = Save(t.Context(), a, rep.Findings, time.UnixMilli(1))
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	if n := laterLook(t, r, a); n != 0 {
-		t.Fatalf("%d true findings were closed", n)
-	}
-	west.AlteredFrom.Store(300)
-	r.Incremental = true
-	if n := laterLook(t, r, a); n != 0 {
-		t.Fatalf("an incremental scan closed %d findings without reading their accounts", n)
-	}
-	r.Incremental = false
-	if n := laterLook(t, r, a); n != findings.ListedMax+1 || countUnresolved(t, a) != 0 {
-		t.Fatalf("%d findings were closed, want %d and the one for the rest", n, findings.ListedMax)
-	}
-}
-
-func TestAFewBusyAccountsDoNotSetTheExpectedTimeOfAPass(t *testing.T) {
-	began := time.UnixMilli(1)
-	pass := AccountPass{listing: listing{Cursors: map[string]string{"east": "next"}, Total: 1_000_008}, Began: began.UnixMilli(), PeriodMillis: passPeriod.Milliseconds()}
-	step := func(after time.Duration, accounts int) {
-		before := pass.Listed
-		pass.Stepped = began.Add(after).UnixMilli()
-		pass.Listed += accounts
-		pass.notePace(before)
-	}
-	want := func(after, expected time.Duration) {
-		t.Helper()
-		if got := pass.Expected(began.Add(after)); got != expected {
-			t.Errorf("after %v and %d accounts, the pass is expected to take %v, want %v", after, pass.Listed, got, expected)
-		}
-	}
-
-	step(0, 4)
-	want(10*time.Minute, 10*time.Minute)
-	step(time.Hour, 4)
-	want(90*time.Minute, 90*time.Minute)
-	step(2*time.Hour, 100_000)
-	step(150*time.Minute, 100_000)
-	want(3*time.Hour, 7*time.Hour)
-	want(6*time.Hour, 22*time.Hour) // A pass that has stopped becomes overdue.
 }

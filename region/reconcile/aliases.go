@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/region/arbiter"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/compare"
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/findings"
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/messages"
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/remote"
@@ -14,6 +15,7 @@ import (
 
 // These types are documented in the packages that define them.
 type (
+	AccountPass    = compare.AccountPass
 	Comparison     = findings.Comparison
 	Decision       = findings.Decision
 	Class          = findings.Class

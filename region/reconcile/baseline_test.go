@@ -12,6 +12,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/region/journal/sample"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/compare"
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/drifttest"
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/messages"
 	"github.com/lockstep-tx/lockstep/region/registry"
@@ -132,7 +133,7 @@ func TestASweepThatFailsIsReportedUntilItWorks(t *testing.T) {
 	})
 	w.Interval = time.Nanosecond
 	var reported []string
-	w.Looked = func(rep *ScanReport, _, _ int64, _ time.Duration) { reported = rep.Skipped }
+	w.Looked = func(rep *compare.Report, _, _ int64, _ time.Duration) { reported = rep.Skipped }
 	w.sweep(t.Context())
 	if len(reported) != 1 || !strings.Contains(reported[0], "balances of ledger in east") || !strings.Contains(reported[0], "no such column") {
 		t.Errorf("while it fails, the report is %q", reported)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/region/journal"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/compare"
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/messages"
 )
 
@@ -160,18 +161,18 @@ func (w *Scheduler) again(ctx context.Context, i int) time.Duration {
 	next, d := w.at, w.at.Again[i]
 	next.Again = slices.Delete(slices.Clone(w.at.Again), i, i+1)
 	from, first := max(d.From, d.Done), w.firstUnverified()
-	var passed ScanReport
+	var passed compare.Report
 	if from < first {
 		if err := w.passOver(ctx, &passed, Span{From: from, To: min(d.To, first)}); err != nil {
-			w.tell(ctx, repeatCheck, &ScanReport{Behind: true, Skipped: []string{err.Error()}}, from, first, idle)
+			w.tell(ctx, repeatCheck, &compare.Report{Behind: true, Skipped: []string{err.Error()}}, from, first, idle)
 			return idle
 		}
 		from = first
 	}
-	rep, to := &ScanReport{Behind: true}, min(d.To, from+w.againWindow().Milliseconds())
-	how := againPass
+	rep, to := &compare.Report{Behind: true}, min(d.To, from+w.againWindow().Milliseconds())
+	how := compare.AgainPass
 	if !d.Open {
-		how = latePass
+		how = compare.LatePass
 	}
 	if from < to {
 		rep = w.detect(ctx, from, to, how)
@@ -212,7 +213,7 @@ func (w *Scheduler) second(ctx context.Context) time.Duration {
 		next.Second, next.Began = next.To, begun.UnixMilli()
 	}
 	from, to := w.secondFrom(ctx, Span{From: end, To: next.Second}), next.Second
-	rep := w.detect(ctx, from, to, secondPass)
+	rep := w.detect(ctx, from, to, compare.SecondPass)
 	if took := time.Since(begun) - rep.Slept(); took > secondLook {
 		w.stride = max(w.stride/2, strideMin)
 	} else if took < secondLook/2 {
@@ -248,7 +249,7 @@ func (w *Scheduler) secondFrom(ctx context.Context, left Span) int64 {
 }
 
 // notePassedOver says that nobody looks at a time any more.
-func (rep *ScanReport) notePassedOver(s Span) {
+func notePassedOver(rep *compare.Report, s Span) {
 	rep.PassedOver = append(rep.PassedOver, fmt.Sprintf("what finished from %s to %s: the regions have only its outcomes by now (--keep-finished), and nobody has compared it",
 		time.UnixMilli(s.From).UTC().Format(time.RFC3339), time.UnixMilli(s.To).UTC().Format(time.RFC3339)))
 }

@@ -1,8 +1,6 @@
 package reconcile
 
 import (
-	"bytes"
-	"encoding/json"
 	"errors"
 	"net/http"
 	"net/http/httptest"
@@ -14,11 +12,8 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/region/arbiter/arbitertest"
-	"github.com/lockstep-tx/lockstep/region/protocol"
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/drifttest"
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/findings"
-	"github.com/lockstep-tx/lockstep/region/reconcile/internal/messages"
-	"github.com/lockstep-tx/lockstep/region/reconcile/internal/remote"
 	"github.com/lockstep-tx/lockstep/region/registry"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
@@ -121,44 +116,6 @@ func TestWhatIsFoundAgainIsNotWrittenAgain(t *testing.T) {
 	}
 }
 
-// A region that lagged long is a finding; when it has caught up, the finding is over, though no later window has what it was of.
-func TestALagThatIsOverIsNoFindingAnyMore(t *testing.T) {
-	a, _ := arbitertest.Start(t)
-	r := &Scanner{Client: remote.Client{Regions: []string{"east", "west"}, Table: registry.NewTable(nil)}, Owners: &slot.Map{}, StaleAfter: time.Minute}
-	rep := &ScanReport{now: drifttest.Base + 100_000}
-	tx := &Finished{Gid: "g", Slot: 7, At: drifttest.Base, Origin: 1, Seq: 3}
-	r.notApplied(rep, "west", tx)
-	p := drifttest.NewPair(t, 1, 1)
-	f := r.onItsWay(rep, "west", 1, &p.Rows[0], 0)
-	if f == nil {
-		t.Fatal("a lag of more than a minute is no finding")
-	}
-	if _, err := Save(t.Context(), a, append(rep.Findings, *f), time.UnixMilli(drifttest.Base)); err != nil {
-		t.Fatal(err)
-	}
-	ended := func(ask Asker, want int, fails bool) {
-		t.Helper()
-		r.Ask = ask
-		list, err := r.Ended(t.Context(), a, time.UnixMilli(drifttest.Base))
-		if len(list) != want || (err != nil) != fails {
-			t.Fatalf("%d ended, %v: %+v", len(list), err, list)
-		}
-	}
-	page := func(applied bool) FinishedAnswer {
-		return FinishedAnswer{List: []Finished{{Gid: "g", Applied: applied}}}
-	}
-	ended(drifttest.Answers{}, 0, true)
-	ended(drifttest.Answers{"/v1/drift/finished": page(false), "/v1/drift/row": RowAnswer{}}, 0, false)
-	ended(drifttest.Answers{"/v1/drift/finished": page(true), "/v1/drift/row": RowAnswer{}}, 1, false)
-	p.Apply(p.Rows)
-	p.East.Mux.Handle("/", http.NotFoundHandler())
-	ended(p, 1, false)
-	all, err := List(t.Context(), a)
-	if err != nil || len(all) != 2 || all[0].Status != Repaired || all[1].Status != Repaired {
-		t.Fatalf("%+v, %v", all, err)
-	}
-}
-
 // A page of which a row cannot be read is a full page all the same: what comes behind it is asked for.
 func TestARowThatCannotBeReadHidesNothingBehindIt(t *testing.T) {
 	p := drifttest.NewPair(t, 10, 0)
@@ -192,28 +149,5 @@ func TestWhoseBooksCannotBeReadIsSaid(t *testing.T) {
 	rep, err := r.Detect(t.Context(), drifttest.Base, drifttest.Base+1_000_000)
 	if err != nil || len(rep.Unread) != 3 || len(rep.Skipped) != 0 {
 		t.Fatalf("%q %q, %v", rep.Unread, rep.Skipped, err)
-	}
-}
-
-// One finding that is too large keeps no other from being written down, and the largest payload is not too large.
-func TestALargeFindingKeepsNoOtherOut(t *testing.T) {
-	a, _ := arbitertest.Start(t)
-	p := drifttest.NewPair(t, 0, 0)
-	payload := bytes.Repeat([]byte("x"), 900<<10) // --payload-bytes-max allows no more
-	lost := newScanner(p).judge("east", "ledger", &asked{tx: &Finished{Gid: "g", Commit: true}, b: &FinishedBranch{ID: "01", Payload: payload}}, &protocol.Inspected{Books: &protocol.Books{}}, &messages.Effects{})
-	if lost == nil || lost.Class != NeverTried {
-		t.Fatalf("%+v", lost)
-	}
-	raw, err := json.Marshal(strings.Repeat("x", 2<<20))
-	if err != nil {
-		t.Fatal(err)
-	}
-	large := Finding{Class: RecordAltered, Region: "east", Gid: "large", Text: "large", Repair: "restore it", Evidence: raw}
-	list, err := Save(t.Context(), a, []Finding{large, *lost, {Class: BothApplied, Region: "east", Gid: "small", Text: "both"}}, time.Now())
-	if err != nil || len(list) != 3 || list[0].Status != Quarantined || !strings.Contains(list[0].Text, "too much to be kept") || len(list[1].Evidence) == 0 {
-		t.Fatalf("%d written, %v", len(list), err)
-	}
-	if all, err := List(t.Context(), a); err != nil || len(all) != 3 {
-		t.Errorf("%d are there, %v", len(all), err)
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/region/arbiter"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/compare"
 )
 
 // Watch scans for drift continuously, with a share of one core. It resumes from a checkpoint in the arbiter.
@@ -64,7 +65,7 @@ func (w *Watch) configure() {
 	}
 }
 
-func (w *Watch) renew(ctx context.Context) (*Scanner, error) {
+func (w *Watch) renew(ctx context.Context) (*compare.Scanner, error) {
 	rec, err := w.Renew(ctx)
 	if err == nil {
 		w.Rec = rec
@@ -73,7 +74,7 @@ func (w *Watch) renew(ctx context.Context) (*Scanner, error) {
 	return w.state.Scanner, err
 }
 
-func (w *Watch) looked(rep *ScanReport, from, to int64, rest time.Duration) {
+func (w *Watch) looked(rep *compare.Report, from, to int64, rest time.Duration) {
 	if w.Rec != nil {
 		w.Rec.Concurrent = w.state.Scanner.Concurrent
 	}

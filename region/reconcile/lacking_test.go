@@ -214,16 +214,3 @@ func TestTheCheckpointKeepsTheLimitsOfWholeBooksAcrossARestart(t *testing.T) {
 		w.gaps = nil
 	}
 }
-
-func TestAnUnrelatedAcceptedFindingExcusesNoLackingPosting(t *testing.T) {
-	d, lacking := &difference{postings: 1, atLeast: 2}, &Finding{Region: "west", Facts: "differs"}
-	for _, c := range []struct {
-		class   Class
-		region  string
-		excuses bool
-	}{{EffectMissing, "west", true}, {EffectMissing, "north", false}, {PhantomHold, "west", false}, {TxMissing, "east", true}, {TxMissing, "west", false}} {
-		if got := d.isAccepted(lacking, []*Finding{{Class: c.class, Region: c.region, Branch: "01", Status: Accepted}}); got != c.excuses {
-			t.Errorf("%+v: got %v", c, got)
-		}
-	}
-}

@@ -4,10 +4,8 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"io"
 	"net/http"
 	"net/http/httptest"
-	"path"
 	"slices"
 	"strings"
 	"testing"
@@ -19,7 +17,6 @@ import (
 	"github.com/lockstep-tx/lockstep/region/protocol"
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/drifttest"
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/findings"
-	"github.com/lockstep-tx/lockstep/region/reconcile/internal/repair"
 )
 
 // bare are participants with apply whose books cannot be asked: all that is known of their branches is the barrier's rows. The
@@ -143,60 +140,6 @@ func TestARecordThatNoChainProvesMovesNoMoney(t *testing.T) {
 	if lost == 0 {
 		t.Fatalf("it is not found: %+v", rep.Findings)
 	}
-}
-
-// TestABarrierRowProvesNoAmount: beside the forged record somebody writes its confirm into the barrier, so that it looks like an effect
-// that the books have lost. What it would post stands in that record alone.
-func TestABarrierRowProvesNoAmount(t *testing.T) {
-	a, _ := arbitertest.Start(t)
-	p := drifttest.NewPair(t, 40, 0)
-	p.Copied()
-	r := newScanner(p)
-	b, table := drifttest.BarrierOnlyLedger(p, r.Owners, false)
-	r.HTTP, r.Table = &http.Client{Transport: b}, table
-	forger := sample.Maker{Epoch: 101}
-	if err := p.West.Journal.Append(t.Context(), []engine.Row{forger.Row(sample.Payment{Gid: "{t0}forged", BegunAt: drifttest.Base + 50})}); err != nil {
-		t.Fatal(err)
-	}
-	b.Has["{t0}forged 01"] = protocol.Inspected{Ops: map[string]string{"confirm": "confirm"}, Books: &protocol.Books{}}
-	rep, err := r.Detect(t.Context(), drifttest.Base, drifttest.Base+1_000_000)
-	if err != nil {
-		t.Fatal(err)
-	}
-	list, err := Save(t.Context(), a, rep.Findings, time.Now())
-	i := slices.IndexFunc(list, func(f Finding) bool { return f.Class == EffectMissing })
-	if err != nil || i < 0 {
-		t.Fatalf("it is not found: %+v, %v", list, err)
-	}
-	f := &list[i]
-	if f.Repair != "" || !slices.Equal(f.Options(), []string{Accept, Confirm}) {
-		t.Fatalf("its repair is %q, and a person may %v", f.Repair, f.Options())
-	}
-	// A person may leave it so for good: an altered counter that it cannot explain does not wait for it.
-	r.HTTP = &http.Client{Transport: saying{b, map[string]string{"unposted": `[{"gid":"{t0}forged","branch":"01"}]`, "cleaned": "false"}}}
-	faults := []accountFault{{Account: "ann", Have: [4]int64{3: 9}}}
-	if lost, err := r.unposted(t.Context(), rep, "west", "ledger", "http://ledger.west.example/ledger", faults); err != nil || len(lost.missing) != 0 || len(lost.unknown) != 1 {
-		t.Errorf("%+v, %v", lost, err)
-	}
-	var sent []string
-	r.HTTP = &http.Client{Transport: drifttest.Heard{Paths: &sent}}
-	err = (&repair.Repairer{Client: r.Client, Owners: r.Owners}).Decide(t.Context(), a, f, Decision{What: Confirm, Reason: "the client was told so", Who: "ann"})
-	if err != nil || len(sent) != 1 || !strings.HasSuffix(sent[0], "/lockstep/restore") {
-		t.Errorf("a person has it done: %q, %v", sent, err)
-	}
-}
-
-// saying is a participant with fixed answers to some questions, by the last word of their paths.
-type saying struct {
-	http.RoundTripper
-	answers map[string]string
-}
-
-func (s saying) RoundTrip(r *http.Request) (*http.Response, error) {
-	if text, ok := s.answers[path.Base(r.URL.Path)]; ok {
-		return &http.Response{StatusCode: http.StatusOK, Header: http.Header{}, Body: io.NopCloser(strings.NewReader(text)), Request: r}, nil
-	}
-	return s.RoundTripper.RoundTrip(r)
 }
 
 // hiccup is a region that leaves questions for records unanswered.

@@ -1,63 +1,34 @@
 package reconcile
 
 import (
-	"context"
 	"time"
 
-	"github.com/lockstep-tx/lockstep/region/reconcile/internal/remote"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/compare"
 )
 
-// burst is how long a paced scan works before it rests.
-const burst = 200 * time.Millisecond
-
-// pacer spreads a long scan's rest between its pages, so that payments do not compete with all of it at once.
-// The zero value never rests.
-type pacer struct {
-	share float64
-	began time.Time
-	// slept is the time spent resting.
-	slept time.Duration
-}
-
 // pacer paces only a watch with an Interval, whose caller cancels it when slots move. Others would go on with old owners.
-func (w *Scheduler) pacer() pacer {
+func (w *Scheduler) pacer() compare.Pacer {
 	if w.Interval == 0 {
-		return pacer{}
+		return compare.Pacer{}
 	}
-	return pacer{share: w.Share, began: time.Now()}
+	return compare.Pacer{Share: w.Share, Began: time.Now()}
 }
 
 // windowPacer is the pacer of work that the next window waits for.
-func (w *Scheduler) windowPacer() pacer {
+func (w *Scheduler) windowPacer() compare.Pacer {
 	if w.KeepUp {
-		return pacer{}
+		return compare.Pacer{}
 	}
 	return w.pacer()
 }
 
-// pace rests until the scan is within its share. Call it only between pages that are judged independently.
-// If ctx ends, the next request reports that.
-func (rep *ScanReport) pace(ctx context.Context) {
-	p := &rep.pacer
-	if p.share == 0 {
-		return
-	}
-	ratio := (1 - p.share) / p.share
-	busy := time.Since(p.began) - rep.waited
-	owed := time.Duration(float64(busy)*ratio) - p.slept
-	if owed > time.Duration(float64(burst)*ratio) && remote.Sleep(ctx, owed) == nil {
-		p.slept += owed
-		rep.waited += owed
-	}
-}
-
 // owed returns the rest that a scan has not taken between its pages.
-func (w *Scheduler) owed(rep *ScanReport, begun time.Time) time.Duration {
+func (w *Scheduler) owed(rep *compare.Report, begun time.Time) time.Duration {
 	return max(0, w.rest(begun.Add(rep.Waited()))-rep.Slept())
 }
 
 // restAfter returns the rest after a scan of recent data.
-func (w *Scheduler) restAfter(rep *ScanReport, begun time.Time) time.Duration {
+func (w *Scheduler) restAfter(rep *compare.Report, begun time.Time) time.Duration {
 	if w.KeepUp {
 		return 0
 	}

@@ -2,11 +2,10 @@ package reconcile
 
 import (
 	"context"
-	"net/http"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/region/journal"
-	"github.com/lockstep-tx/lockstep/region/protocol"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/compare"
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/messages"
 )
 
@@ -29,7 +28,7 @@ type Memory struct {
 
 // recentState is what those windows remember.
 type recentState struct {
-	compared map[string]*recentGids
+	compared map[string]*compare.RecentGids
 	// topicsTo is the Unix time in milliseconds up to which the topics were compared.
 	topicsTo int64
 	// sweeps has the progress that the next checkpoint will have.
@@ -52,23 +51,23 @@ func (w *Scheduler) againWindow() time.Duration {
 }
 
 // detectWindow is the first comparison of a window.
-func (w *Scheduler) detectWindow(ctx context.Context, from, to int64) *ScanReport {
+func (w *Scheduler) detectWindow(ctx context.Context, from, to int64) *compare.Report {
 	if w.Interval == 0 {
-		return w.detect(ctx, from, to, firstPass, func(rep *ScanReport) { w.followUp(ctx, rep) })
+		return w.detect(ctx, from, to, compare.FirstPass, func(rep *compare.Report) { w.followUp(ctx, rep) })
 	}
 	if w.recent.compared == nil {
-		w.recent.compared = map[string]*recentGids{}
+		w.recent.compared = map[string]*compare.RecentGids{}
 		w.recent.topicsTo = max(from-slowEvery.Milliseconds(), w.first()) // An earlier watch may have left that much.
 	}
 	for _, region := range w.Scanner.Regions {
 		if w.recent.compared[region] == nil {
-			w.recent.compared[region] = &recentGids{}
+			w.recent.compared[region] = &compare.RecentGids{}
 		}
 	}
 	w.sumNewPostings(ctx)
-	return w.detect(ctx, from, to, quickPass, func(rep *ScanReport) {
+	return w.detect(ctx, from, to, compare.QuickPass, func(rep *compare.Report) {
 		for _, p := range w.Scanner.Table.Databases() {
-			w.follow(rep, p.Name, w.Scanner.compareChanged(ctx, rep, p.Name, Span{From: from, To: to}))
+			w.follow(rep, p.Name, w.Scanner.CompareChanged(ctx, rep, p.Name, Span{From: from, To: to}))
 		}
 		w.followUp(ctx, rep)
 		if w.Survivors || to-w.recent.topicsTo < min(slowEvery, w.booksInterval()).Milliseconds() {
@@ -78,33 +77,4 @@ func (w *Scheduler) detectWindow(ctx context.Context, from, to int64) *ScanRepor
 		w.Scanner.FindUndriven(ctx, rep)
 		w.recent.topicsTo = to // If something was skipped, this window is compared again with its topics.
 	})
-}
-
-// compareChanged compares the accounts whose entries changed in a span with their homes. It closes no finding.
-// It returns the replicas that have other postings.
-func (r *Scanner) compareChanged(ctx context.Context, rep *ScanReport, name string, changed Span) map[replicaOf]*difference {
-	s := r.pagedScan(ctx, rep, name)
-	s.changedBefore = changed.To
-	for at := s.start(); len(at.Cursors) > 0; {
-		at = s.advance(ctx, at, changed.From)
-	}
-	return s.differing
-}
-
-// pagedScan returns a scan of the regions in which a participant serves its accounts in pages.
-func (r *Scanner) pagedScan(ctx context.Context, rep *ScanReport, name string) *accountScan {
-	for _, region := range r.Regions {
-		endpoint := r.Participants(region)[name]
-		if endpoint == "" {
-			continue
-		}
-		_, status, err := r.Call(ctx, rep, http.MethodPost, endpoint+protocol.Check, []byte(`{"accounts":[]}`), nil)
-		if err == nil {
-			err = r.addSource(rep, messages.Place{Region: region, Participant: name}, endpoint, []byte(`{"paged":true}`))
-		}
-		if err != nil && !hasNoPages(status) {
-			rep.skip("accounts of %s in %s: %v", name, region, err)
-		}
-	}
-	return r.newAccountScan(rep, name)
 }

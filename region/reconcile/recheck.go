@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/compare"
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/messages"
 )
 
@@ -103,10 +104,10 @@ func (w *Scheduler) recheck(ctx context.Context) time.Duration {
 	w.Memory.checkedAt = begun
 	// It ends at To. VerifiedTo moves back after a change, which must not hide the next change.
 	recent := Span{From: max(w.at.To-recheckSpan.Milliseconds(), w.first()), To: w.at.To}
-	rep := newReport(recent.To, w.windowPacer())
+	rep := compare.NewReport(recent.To, w.windowPacer())
 	rep.LeftOut, rep.Behind = w.Scanner.LeftOut(), true
 	w.Scanner.Concurrent = w.KeepUp
-	*w.Scanner = *w.Scanner.fork(recent.To)
+	*w.Scanner = *w.Scanner.Fork(recent.To)
 	sums := w.sumRecent(ctx, rep, recent)
 	w.recheckJournals(ctx, rep, sums, recent)
 	likely := map[string][]Span{}
@@ -116,13 +117,13 @@ func (w *Scheduler) recheck(ctx context.Context) time.Duration {
 		}
 	}
 	// This reports a changed posting at once. The repeated comparison that noteChanges has scheduled covers any that it misses.
-	w.Scanner.perRegion(rep, func(r *Scanner, rep *ScanReport, region string) {
+	w.Scanner.PerRegion(rep, func(r *compare.Scanner, rep *compare.Report, region string) {
 		for _, span := range newest(w.withinVerified(likely[region]), likelyWindows*w.Window) {
-			r.CompareBranches(ctx, rep, region, span.From, span.To, secondPass)
+			r.CompareBranches(ctx, rep, region, span.From, span.To, compare.SecondPass)
 		}
 	})
 	rep.NoteLeftOut()
-	rep.distinct()
+	rep.Distinct()
 	w.keep(ctx, w.Scanner, rep, begun)
 	rest := w.restAfter(rep, begun)
 	w.tell(ctx, recentCheck, rep, recent.From, recent.To, rest)
@@ -130,12 +131,12 @@ func (w *Scheduler) recheck(ctx context.Context) time.Duration {
 }
 
 // sumRecent returns the sums by region.
-func (w *Scheduler) sumRecent(ctx context.Context, rep *ScanReport, recent Span) map[string]*recentSums {
+func (w *Scheduler) sumRecent(ctx context.Context, rep *compare.Report, recent Span) map[string]*recentSums {
 	all := map[string]*recentSums{}
 	for _, region := range w.Scanner.Regions {
 		all[region] = &recentSums{postings: map[string]map[int64]int64{}}
 	}
-	w.Scanner.perRegion(rep, func(r *Scanner, rep *ScanReport, region string) {
+	w.Scanner.PerRegion(rep, func(r *compare.Scanner, rep *compare.Report, region string) {
 		if recent.From < recent.To && len(r.Regions) > 1 {
 			all[region].journal = r.JournalChecksums(ctx, rep, region, recent)
 		}
@@ -146,7 +147,7 @@ func (w *Scheduler) sumRecent(ctx context.Context, rep *ScanReport, recent Span)
 			}
 			sums, err := r.SumPostings(ctx, rep, messages.Place{Region: region, Participant: name}, p.from, p.to)
 			if err != nil {
-				rep.skip("recent postings of %s in %s: %v", name, region, err)
+				rep.Skip("recent postings of %s in %s: %v", name, region, err)
 				continue
 			}
 			all[region].postings[name] = sums
@@ -156,7 +157,7 @@ func (w *Scheduler) sumRecent(ctx context.Context, rep *ScanReport, recent Span)
 }
 
 // recheckJournals compares the journals' rows in the seconds whose checksums differ.
-func (w *Scheduler) recheckJournals(ctx context.Context, rep *ScanReport, sums map[string]*recentSums, recent Span) {
+func (w *Scheduler) recheckJournals(ctx context.Context, rep *compare.Report, sums map[string]*recentSums, recent Span) {
 	var checksums []map[int64]int64
 	for _, region := range sums {
 		checksums = append(checksums, region.journal)
@@ -168,13 +169,13 @@ func (w *Scheduler) recheckJournals(ctx context.Context, rep *ScanReport, sums m
 	heads := w.Scanner.CompareHeads(ctx, rep)
 	for _, span := range differing {
 		if err := w.Scanner.CompareJournals(ctx, rep, heads, span.From, span.To); err != nil {
-			rep.skip("%v", err)
+			rep.Skip("%v", err)
 		}
 	}
 }
 
 // noteChanges makes all possible transactions due, and returns the likely ones. It keeps the old sums if the checkpoint is not saved.
-func (w *Scheduler) noteChanges(ctx context.Context, rep *ScanReport, p *postingSums, now map[int64]int64) []Span {
+func (w *Scheduler) noteChanges(ctx context.Context, rep *compare.Report, p *postingSums, now map[int64]int64) []Span {
 	likely, possible := p.changed(now, w.Memory.slow)
 	next := w.at
 	for _, span := range w.withinVerified(possible) {

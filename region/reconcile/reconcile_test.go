@@ -7,6 +7,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
 	"github.com/lockstep-tx/lockstep/region/journal/sample"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/compare"
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/drifttest"
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/remote"
 	"github.com/lockstep-tx/lockstep/region/registry"
@@ -198,19 +199,6 @@ func TestOneRecordAmongManyIsFoundForFewBytes(t *testing.T) {
 	}
 }
 
-func scanAll(p *drifttest.Pair) *ScanReport {
-	p.T.Helper()
-	r := newScanner(p)
-	rep, err := r.Detect(p.T.Context(), drifttest.Base, drifttest.Base+1_000_000)
-	if err != nil {
-		p.T.Fatal(err)
-	}
-	if rep.Slots != slot.Count || len(rep.Skipped) > 0 {
-		p.T.Fatalf("it has not looked: %+v", rep)
-	}
-	return rep
-}
-
-func newScanner(p *drifttest.Pair) *Scanner {
-	return &Scanner{Client: remote.Client{Ask: p, Regions: []string{"east", "west"}, Table: registry.NewTable(nil)}, Owners: &slot.Map{}, Moving: time.Millisecond}
+func newScanner(p *drifttest.Pair) *compare.Scanner {
+	return &compare.Scanner{Client: remote.Client{Ask: p, Regions: []string{"east", "west"}, Table: registry.NewTable(nil)}, Owners: &slot.Map{}, Moving: time.Millisecond}
 }

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/region/arbiter"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/compare"
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/remote"
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/repair"
 	"github.com/lockstep-tx/lockstep/region/registry"
@@ -57,7 +58,7 @@ type Reconciler struct {
 	Audit func(ctx context.Context, text, id string) error
 
 	// state keeps the last scan and the regions that are left out.
-	state Scanner
+	state compare.Scanner
 }
 
 // client changes nothing, so repairs can run at the same time.
@@ -68,7 +69,7 @@ func (r *Reconciler) client() remote.Client {
 }
 
 // scanner applies the current fields, which a caller may change between two uses. r may be nil until a Watch renews it.
-func (r *Reconciler) scanner() *Scanner {
+func (r *Reconciler) scanner() *compare.Scanner {
 	if r == nil {
 		return nil
 	}
@@ -80,7 +81,7 @@ func (r *Reconciler) scanner() *Scanner {
 }
 
 func (r *Reconciler) repairer() *repair.Repairer {
-	rescan := func(ctx context.Context, from, to int64) ([]Finding, error) { return r.scanner().rescan(ctx, from, to) }
+	rescan := func(ctx context.Context, from, to int64) ([]Finding, error) { return r.scanner().Rescan(ctx, from, to) }
 	return &repair.Repairer{Client: r.client(), Owners: r.Owners, Rescan: rescan}
 }
 
@@ -129,10 +130,10 @@ func (r *Reconciler) NextAlike(ctx context.Context, a *arbiter.Arbiter, f *Findi
 }
 
 // Report has a scan's findings, and describes what it has compared.
-type Report ScanReport
+type Report compare.Report
 
 // Excluded describes the data that a scan has left out although nothing has failed.
-func (rep *Report) Excluded() []string { return (*ScanReport)(rep).Excluded() }
+func (rep *Report) Excluded() []string { return (*compare.Report)(rep).Excluded() }
 
 // OldestInFlight returns the finish of the oldest transaction that is still replicating, if there is one.
-func (rep *Report) OldestInFlight() (time.Time, bool) { return (*ScanReport)(rep).OldestInFlight() }
+func (rep *Report) OldestInFlight() (time.Time, bool) { return (*compare.Report)(rep).OldestInFlight() }

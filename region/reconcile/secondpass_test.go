@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/compare"
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/drifttest"
 )
 
@@ -38,7 +39,7 @@ func TestAStepOfTheSecondPassIsBounded(t *testing.T) {
 			w.stride = strideMax // The last pass ended in hours without traffic.
 			var total, largest uint64
 			note := w.Looked
-			w.Looked = func(rep *ScanReport, from, to int64, rest time.Duration) {
+			w.Looked = func(rep *compare.Report, from, to int64, rest time.Duration) {
 				total += rep.Transactions
 				largest = max(largest, rep.Transactions)
 				note(rep, from, to, rest)
@@ -74,7 +75,7 @@ func TestARecheckFetchesOnlyTheSecondsThatDiffer(t *testing.T) {
 			w.at.At = w.at.To
 			var compared uint64
 			note := w.Looked
-			w.Looked = func(rep *ScanReport, from, to int64, rest time.Duration) {
+			w.Looked = func(rep *compare.Report, from, to int64, rest time.Duration) {
 				compared += rep.Transactions
 				note(rep, from, to, rest)
 			}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/region/arbiter/arbitertest"
 	"github.com/lockstep-tx/lockstep/region/protocol"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/compare"
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/drifttest"
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/findings"
 )
@@ -31,7 +32,7 @@ func TestAForgedRecordIsNotDoneWithWhatARestoreHasLost(t *testing.T) {
 				}
 				for i := range standing {
 					alike := standing[i].Alike(standing, Confirm)
-					if i != at && slices.ContainsFunc(alike, func(f *Finding) bool { return f.Gid == forged }) || home == "east" && len(alike) < setBackMin {
+					if i != at && slices.ContainsFunc(alike, func(f *Finding) bool { return f.Gid == forged }) || home == "east" && len(alike) < compare.SetBackMin {
 						t.Errorf("%d are decided with %s, and may be it", len(alike), standing[i].Gid)
 					}
 				}
@@ -68,7 +69,7 @@ func TestTheRestOfADatabaseThatWasSetBackStaysThat(t *testing.T) {
 				}
 			}
 			for at := drifttest.Base; at < drifttest.Base+100; at += 5 { // fewer than tell a database that was set back
-				scanned, err := r.scanner().rescan(t.Context(), at, at+5)
+				scanned, err := r.scanner().Rescan(t.Context(), at, at+5)
 				if err != nil {
 					t.Fatal(err)
 				}

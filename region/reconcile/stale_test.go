@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/region/arbiter/arbitertest"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/compare"
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/findings"
 )
 
@@ -24,7 +25,7 @@ func TestABackgroundScanDoesNotReopenWhatWasRepairedMeanwhile(t *testing.T) {
 		began time.Time
 		want  Status
 	}{{repairedAt.Add(-time.Second), Repaired}, {repairedAt.Add(time.Minute), Open}} {
-		w.keep(t.Context(), nil, &ScanReport{Findings: []Finding{finding}, Behind: true}, scan.began)
+		w.keep(t.Context(), nil, &compare.Report{Findings: []Finding{finding}, Behind: true}, scan.began)
 		if list, err := List(t.Context(), a); err != nil || list[0].Status != scan.want {
 			t.Errorf("%+v, %v; want %s", list, err, scan.want)
 		}

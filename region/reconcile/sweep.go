@@ -3,9 +3,9 @@ package reconcile
 import (
 	"context"
 	"errors"
-	"net/http"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/compare"
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/messages"
 )
 
@@ -48,12 +48,6 @@ type sweepState struct {
 	skipped []string
 }
 
-// screenedPage mirrors the type in participants/replicated. An older release answers with a page of all ids, without Screened.
-type screenedPage struct {
-	messages.IDPage
-	Screened *int
-}
-
 // sweeps returns the progress for a checkpoint.
 func (w *Scheduler) sweeps() map[string]Sweep {
 	if w.recent.sweeps == nil {
@@ -77,7 +71,7 @@ func (w *Scheduler) sweep(ctx context.Context) time.Duration {
 		w.recent.sweeps = map[messages.Place]*sweepState{}
 	}
 	var rest time.Duration
-	all, stepped := &ScanReport{Behind: true, Whole: true}, false
+	all, stepped := &compare.Report{Behind: true, Whole: true}, false
 	began := time.Now()
 	for _, at := range w.Scanner.Places() {
 		s := w.recent.sweeps[at]
@@ -86,10 +80,10 @@ func (w *Scheduler) sweep(ctx context.Context) time.Duration {
 			w.recent.sweeps[at] = s
 		}
 		if begun := time.Now(); !begun.Before(s.nextPage) {
-			rep := newReport(w.at.To, w.windowPacer())
+			rep := compare.NewReport(w.at.To, w.windowPacer())
 			rep.Behind, rep.Whole = true, true
 			next := w.sweepPages(ctx, rep, at, *s)
-			if rep.distinct(); len(rep.Findings) == 0 || w.keep(ctx, w.Scanner, rep, begun) {
+			if rep.Distinct(); len(rep.Findings) == 0 || w.keep(ctx, w.Scanner, rep, begun) {
 				*s = next
 			}
 			s.skipped = rep.Skipped
@@ -109,21 +103,21 @@ func (w *Scheduler) sweep(ctx context.Context) time.Duration {
 }
 
 // sweepPages returns the state after the pages that are due. A page that fails is reported and repeated.
-func (w *Scheduler) sweepPages(ctx context.Context, rep *ScanReport, at messages.Place, s sweepState) sweepState {
-	r, now := w.Scanner.fork(w.at.To), time.Now()
+func (w *Scheduler) sweepPages(ctx context.Context, rep *compare.Report, at messages.Place, s sweepState) sweepState {
+	r, now := w.Scanner.Fork(w.at.To), time.Now()
 	period := min(sweepPeriod, w.booksInterval())
 	if s.Cursor == "" || now.Sub(s.nextPage) > sweepBacklog {
 		s.nextPage = now
 	}
 	for !s.nextPage.After(now) {
-		page, err := r.screen(ctx, rep, at, s.Cursor)
+		page, err := r.Screen(ctx, rep, at, s.Cursor)
 		switch {
-		case errors.Is(err, errBadRequest) && s.Cursor != "": // The cursor may be another release's.
+		case errors.Is(err, compare.ErrBadRequest) && s.Cursor != "": // The cursor may be another release's.
 			return sweepState{Sweep: Sweep{Began: s.Began, Covered: s.Covered, TookMillis: s.TookMillis}, nextPage: now.Add(period)}
-		case errors.Is(err, errNoPages), err == nil && page.Screened == nil:
+		case errors.Is(err, compare.ErrNoPages), err == nil && page.Screened == nil:
 			return sweepState{nextPage: now.Add(passRest)}
 		case err != nil:
-			rep.skip("balances of %s in %s: %v", at.Participant, at.Region, err)
+			rep.Skip("balances of %s in %s: %v", at.Participant, at.Region, err)
 			s.nextPage = now.Add(w.retryAfter())
 			return s
 		}
@@ -138,22 +132,7 @@ func (w *Scheduler) sweepPages(ctx context.Context, rep *ScanReport, at messages
 			s.nextPage = time.UnixMilli(s.Began).Add(period)
 			break
 		}
-		rep.pace(ctx)
+		rep.Pace(ctx)
 	}
 	return s
-}
-
-// hasNoPages reports whether the status of POST /lockstep/check is that of a ledger or of an older release.
-func hasNoPages(status int) bool {
-	return status == http.StatusNotFound || status == http.StatusMethodNotAllowed
-}
-
-// screen has a database check one page of its balances, and compares the accounts that differ across the regions.
-func (r *Scanner) screen(ctx context.Context, rep *ScanReport, at messages.Place, cursor string) (page screenedPage, err error) {
-	source := &accountSource{region: at.Region, endpoint: r.Participants(at.Region)[at.Participant]}
-	err = r.askSource(ctx, rep, source, map[string]any{"cursor": cursor, "screen": true}, &page)
-	if err == nil && page.Screened != nil && len(page.IDs) > 0 {
-		r.pagedScan(ctx, rep, at.Participant).comparePage(ctx, page.IDs, nil, true)
-	}
-	return page, err
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/region/arbiter"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/compare"
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/findings"
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/messages"
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/remote"
@@ -15,10 +16,10 @@ import (
 // Scheduler runs the scans of a reconcile.Watch, which documents its fields. It compares a window again if something
 // arrived late or was in flight, and compares everything a second time, because verified data can be damaged later.
 type Scheduler struct {
-	Scanner *Scanner
+	Scanner *compare.Scanner
 	Arbiter *arbiter.Arbiter
-	Renew   func(ctx context.Context) (*Scanner, error)
-	Looked  func(rep *ScanReport, from, to int64, rest time.Duration)
+	Renew   func(ctx context.Context) (*compare.Scanner, error)
+	Looked  func(rep *compare.Report, from, to int64, rest time.Duration)
 	Memory  *Memory
 
 	Share                      float64
@@ -41,7 +42,7 @@ type Scheduler struct {
 	recent   recentState
 	gaps     map[check]gaps
 	// followed has, by participant, the replicas that each window compares again.
-	followed map[string]map[replicaOf]*difference
+	followed map[string]map[compare.ReplicaOf]*compare.Difference
 }
 
 const (
@@ -110,19 +111,19 @@ func (w *Scheduler) next(ctx context.Context) (rest time.Duration, looked bool) 
 	if unready == nil {
 		var more bool
 		if more, unheard = w.late(ctx); more && unheard == nil {
-			return w.restAfter(&ScanReport{}, begun), false
+			return w.restAfter(&compare.Report{}, begun), false
 		}
 	}
-	var passed ScanReport
+	var passed compare.Report
 	if first := w.firstUnverified(); w.at.To < first {
 		if err := w.passOver(ctx, &passed, Span{From: w.at.To, To: first}); err != nil {
-			w.tell(ctx, windowCheck, &ScanReport{Skipped: []string{err.Error()}}, w.at.To, first, idle)
+			w.tell(ctx, windowCheck, &compare.Report{Skipped: []string{err.Error()}}, w.at.To, first, idle)
 			return idle, true
 		}
 		w.at.To = first
 	}
 	from := w.at.To
-	rep, to := &ScanReport{}, min(from+w.Window.Milliseconds(), w.end())
+	rep, to := &compare.Report{}, min(from+w.Window.Milliseconds(), w.end())
 	if unready == nil {
 		rep = w.detectWindow(ctx, from, to) // also where one region does not answer: the others may have something
 	}
@@ -181,7 +182,7 @@ func (w *Scheduler) first() int64 {
 	return min(w.kept+messages.WholeMargin.Milliseconds(), w.end())
 }
 
-func (w *Scheduler) tell(ctx context.Context, of check, rep *ScanReport, from, to int64, rest time.Duration) {
+func (w *Scheduler) tell(ctx context.Context, of check, rep *compare.Report, from, to int64, rest time.Duration) {
 	w.noteGaps(of, rep)
 	if w.Looked != nil && ctx.Err() == nil {
 		w.Looked(rep, from, to, rest)
@@ -190,19 +191,19 @@ func (w *Scheduler) tell(ctx context.Context, of check, rep *ScanReport, from, t
 
 // detect looks at a window and writes down what it found, and what has ended by itself. What fails is said in the report, and the window
 // is looked at again: a watch that ended at the arbiter's first hiccup would be no watch.
-func (w *Scheduler) detect(ctx context.Context, from, to int64, how pass, further ...func(*ScanReport)) *ScanReport {
+func (w *Scheduler) detect(ctx context.Context, from, to int64, how compare.Pass, further ...func(*compare.Report)) *compare.Report {
 	began := time.Now()
-	w.Scanner.compared = w.recent.compared
-	w.Scanner.Concurrent = w.KeepUp && how != secondPass // That one is charged by the time that it takes.
+	w.Scanner.Compared = w.recent.compared
+	w.Scanner.Concurrent = w.KeepUp && how != compare.SecondPass // That one is charged by the time that it takes.
 	rep, err := w.Scanner.Scan(ctx, from, to, how, w.windowPacer())
 	if err != nil {
-		rep.skip("%v", err)
+		rep.Skip("%v", err)
 	}
 	for _, step := range further {
 		step(rep)
-		rep.distinct()
+		rep.Distinct()
 	}
-	if w.Memory != nil && how != secondPass {
+	if w.Memory != nil && how != compare.SecondPass {
 		w.Memory.noteSlow(rep.Slow())
 	}
 	w.keep(ctx, w.Scanner, rep, began)
@@ -210,7 +211,7 @@ func (w *Scheduler) detect(ctx context.Context, from, to int64, how pass, furthe
 }
 
 // keep writes down what was found, and what has ended by itself. It reports whether the findings were stored.
-func (w *Scheduler) keep(ctx context.Context, rec *Scanner, rep *ScanReport, began time.Time) bool {
+func (w *Scheduler) keep(ctx context.Context, rec *compare.Scanner, rep *compare.Report, began time.Time) bool {
 	if w.Survivors {
 		rep.Findings = w.withoutFailoverEffects(rep.Findings)
 	}
@@ -222,7 +223,7 @@ func (w *Scheduler) keep(ctx context.Context, rec *Scanner, rep *ScanReport, beg
 		found, err = findings.SaveOnce(ctx, w.Arbiter, found, time.Now()) // A retry could reopen a finding that was just repaired.
 	}
 	if err != nil {
-		rep.skip("what was found is not written down yet: %v", err)
+		rep.Skip("what was found is not written down yet: %v", err)
 		return false
 	}
 	rep.Findings = found
@@ -230,13 +231,13 @@ func (w *Scheduler) keep(ctx context.Context, rec *Scanner, rep *ScanReport, beg
 		return true
 	}
 	if _, err := rec.Ended(ctx, w.Arbiter, time.Now()); err != nil {
-		rep.skip("what may have ended by itself: %v", err)
+		rep.Skip("what may have ended by itself: %v", err)
 	}
 	return true
 }
 
 // save goes on to a checkpoint. False: it was not written, as the report says.
-func (w *Scheduler) save(ctx context.Context, rep *ScanReport, next Checkpoint) bool {
+func (w *Scheduler) save(ctx context.Context, rep *compare.Report, next Checkpoint) bool {
 	err := w.put(ctx, next)
 	if err != nil {
 		w.failed(ctx, rep, err)
@@ -245,13 +246,13 @@ func (w *Scheduler) save(ctx context.Context, rep *ScanReport, next Checkpoint) 
 }
 
 // failed says what failed. Where somebody else has changed the checkpoint, it goes on from there.
-func (w *Scheduler) failed(ctx context.Context, rep *ScanReport, err error) {
-	rep.skip("%v", err)
+func (w *Scheduler) failed(ctx context.Context, rep *compare.Report, err error) {
+	rep.Skip("%v", err)
 	if !errors.Is(err, arbiter.ErrChanged) {
 		return
 	}
 	if err := w.load(ctx); err != nil { // the next look cannot be written either, and tries it again
-		rep.skip("%v", err)
+		rep.Skip("%v", err)
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/region/arbiter/arbitertest"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/compare"
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/drifttest"
 )
 
@@ -20,7 +21,7 @@ func newWatch(p *drifttest.Pair, since time.Duration) (w *Scheduler, found map[s
 	r.StaleAfter = 10 * time.Minute
 	w = &Scheduler{Scanner: r, Arbiter: a, Share: 1, Window: time.Minute, Settle: time.Second, From: time.Now().Add(-since).UnixMilli()}
 	found, said = map[string]Class{}, &[]string{}
-	w.Looked = func(rep *ScanReport, from, to int64, _ time.Duration) {
+	w.Looked = func(rep *compare.Report, from, to int64, _ time.Duration) {
 		for _, f := range rep.Findings {
 			found[f.Gid] = f.Class
 		}
@@ -133,7 +134,7 @@ func TestTheOthersAreWatchedWhereARegionIsLostForGood(t *testing.T) {
 	p.Apply(rows)
 	p.Alter(&rows[0])
 	slots, note := 0, w.Looked
-	w.Looked = func(rep *ScanReport, from, to int64, rest time.Duration) {
+	w.Looked = func(rep *compare.Report, from, to int64, rest time.Duration) {
 		slots += rep.Slots
 		note(rep, from, to, rest)
 	}

@@ -4,11 +4,10 @@ import (
 	"context"
 	"maps"
 	"math"
-	"net/http"
 	"slices"
 	"time"
 
-	"github.com/lockstep-tx/lockstep/region/protocol"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/compare"
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/messages"
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/remote"
 )
@@ -23,22 +22,13 @@ const (
 	wholeWait = 500 * time.Millisecond
 )
 
-// answers says whether a participant answers at all, within the ordinary time: one that does not is not waited for with what may take long.
-func (r *Scanner) answers(ctx context.Context, rep *ScanReport, region, name, endpoint string) bool {
-	_, status, err := r.Call(ctx, rep, http.MethodGet, endpoint+protocol.Probe, nil, nil)
-	if status == 0 {
-		rep.skip("participant %s in %s: %v", name, region, err)
-	}
-	return status != 0
-}
-
 // whole are a watch's checks of whole books, each participant's on a schedule of its own: one that hangs, or has a large book, delays no other.
 type whole map[messages.Place]*bookCheck
 
 // bookCheck is a check that is under way, or how long the last one counts.
 type bookCheck struct {
-	rec   *Scanner
-	rep   *ScanReport
+	rec   *compare.Scanner
+	rep   *compare.Report
 	begun time.Time
 	took  time.Duration
 	done  chan struct{} // closed when it has ended; nil while none is under way
@@ -48,7 +38,7 @@ type bookCheck struct {
 	answered int64
 
 	participant string
-	booksResult
+	compare.BooksResult
 	// hastenedInVain counts the early retries that have failed in a row. Each doubles the pause before the next.
 	hastenedInVain int
 	isHastened     bool
@@ -59,14 +49,14 @@ const wholeFailed = time.Hour
 
 // begin checks a participant's books, as they are now.
 func (w *Scheduler) begin(ctx context.Context, at messages.Place, c *bookCheck) {
-	c.rec, c.participant = w.Scanner.fork(w.at.To), at.Participant
+	c.rec, c.participant = w.Scanner.Fork(w.at.To), at.Participant
 	c.rec.Concurrent = false // It is charged by the time that it takes.
-	c.rep, c.begun, c.done = newReport(w.at.To, w.pacer()), time.Now(), make(chan struct{})
-	step := booksStep{begun: c.begun, pass: w.at.Passes[at.Participant], interval: w.booksInterval(), withChanges: w.Interval == 0}
-	step.pass.PeriodMillis = w.period().Milliseconds()
+	c.rep, c.begun, c.done = compare.NewReport(w.at.To, w.pacer()), time.Now(), make(chan struct{})
+	step := compare.BooksStep{Begun: c.begun, Pass: w.at.Passes[at.Participant], Interval: w.booksInterval(), WithChanges: w.Interval == 0}
+	step.Pass.PeriodMillis = w.period().Milliseconds()
 	go func() {
 		defer close(c.done)
-		c.booksResult = c.rec.checkBooks(remote.Patiently(ctx), c.rep, at, step)
+		c.BooksResult = c.rec.CheckBooks(remote.Patiently(ctx), c.rep, at, step)
 		c.took = time.Since(c.begun) - c.rep.Waited()
 	}()
 }
@@ -134,7 +124,7 @@ func (w *Scheduler) hastenFailedBooks() {
 // checked writes down what a check has found. All checks together have half of the share, and the windows have the other half until it is made
 // up for.
 func (w *Scheduler) checked(ctx context.Context, at messages.Place, c *bookCheck) {
-	cycle := time.Duration(float64(c.took) * 2 * float64(len(w.whole)) / float64(max(c.regions, 1)) / w.Share)
+	cycle := time.Duration(float64(c.took) * 2 * float64(len(w.whole)) / float64(max(c.Regions, 1)) / w.Share)
 	if len(c.rep.Skipped) > 0 {
 		cycle = min(cycle, c.took+wholeFailed)
 	}
@@ -145,7 +135,7 @@ func (w *Scheduler) checked(ctx context.Context, at messages.Place, c *bookCheck
 	}
 	c.isHastened = false
 	c.done, c.rests, c.next = nil, c.begun.Add(cycle), c.begun.Add(max(cycle, w.booksInterval()))
-	if c.follows {
+	if c.Follows {
 		c.answered = c.begun.UnixMilli()
 		w.saveBooks(ctx, c, false)
 		if len(c.rep.Skipped) == 0 {
@@ -153,16 +143,16 @@ func (w *Scheduler) checked(ctx context.Context, at messages.Place, c *bookCheck
 			return
 		}
 	} else {
-		w.follow(c.rep, c.participant, c.differing)
-		c.differing = nil
+		w.follow(c.rep, c.participant, c.Differing)
+		c.Differing = nil
 		stored := w.keep(ctx, c.rec, c.rep, c.begun)
 		if len(c.rep.Skipped) == 0 {
 			c.answered = c.begun.UnixMilli()
-			if c.pass != nil {
-				c.answered = c.pass.Covered
+			if c.Pass != nil {
+				c.answered = c.Pass.Covered
 			}
 		}
-		w.saveBooks(ctx, c, stored && c.pass != nil)
+		w.saveBooks(ctx, c, stored && c.Pass != nil)
 	}
 	w.tell(ctx, booksCheck(at), c.rep, c.begun.UnixMilli(), c.begun.Add(c.took).UnixMilli(), time.Until(c.next))
 }
@@ -172,7 +162,7 @@ func (w *Scheduler) saveBooks(ctx context.Context, c *bookCheck, advancePass boo
 	next := w.at
 	next.Books = max(next.Books, w.whole.answered())
 	if advancePass {
-		next.Passes = w.passesWith(c.participant, *c.pass)
+		next.Passes = w.passesWith(c.participant, *c.Pass)
 	}
 	if advancePass || next.Books > w.at.Books {
 		w.save(ctx, c.rep, next)

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/compare"
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/drifttest"
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/messages"
 	"github.com/lockstep-tx/lockstep/region/registry"
@@ -66,7 +67,7 @@ func TestNoWindowWaitsForAWholeBook(t *testing.T) {
 	defer stop()
 	checks := 0
 	looked := w.Looked
-	w.Looked = func(rep *ScanReport, from, to int64, rest time.Duration) {
+	w.Looked = func(rep *compare.Report, from, to int64, rest time.Duration) {
 		if looked(rep, from, to, rest); len(found) == 0 || ctx.Err() != nil {
 			return
 		}
@@ -90,7 +91,7 @@ func TestAWholeBookCountsInTheShare(t *testing.T) {
 	w.Share, w.whole = 0.1, whole{}
 	alone := w.rest(time.Now().Add(-time.Second))
 	begun := time.Now().Add(-time.Minute)
-	large, small := &bookCheck{rec: w.Scanner, rep: &ScanReport{Whole: true}, begun: begun, took: 30 * time.Second}, &bookCheck{}
+	large, small := &bookCheck{rec: w.Scanner, rep: &compare.Report{Whole: true}, begun: begun, took: 30 * time.Second}, &bookCheck{}
 	w.whole = whole{{Region: "east", Participant: "large"}: large, {Region: "east", Participant: "small"}: small}
 	w.checked(t.Context(), messages.Place{}, large)
 	beside := w.rest(time.Now().Add(-time.Second))
@@ -128,7 +129,7 @@ func TestAParticipantThatHangsDelaysNoOthersBooks(t *testing.T) {
 	ctx, stop := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer stop()
 	looked := w.Looked
-	w.Looked = func(rep *ScanReport, from, to int64, rest time.Duration) {
+	w.Looked = func(rep *compare.Report, from, to int64, rest time.Duration) {
 		if looked(rep, from, to, rest); len(found) > 0 {
 			stop()
 		}
