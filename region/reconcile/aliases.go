@@ -10,6 +10,7 @@ import (
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/messages"
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/remote"
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/repair"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/schedule"
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/serve"
 )
 
@@ -32,6 +33,12 @@ type (
 	SinceAnswer    = messages.SinceAnswer
 	UnreadableRow  = messages.UnreadableRow
 	Asker          = remote.Asker
+	Baseline       = schedule.Baseline
+	StoredSums     = schedule.StoredSums
+	Due            = schedule.Due
+	Checkpoint     = schedule.Checkpoint
+	Memory         = schedule.Memory
+	Sweep          = schedule.Sweep
 	Topic          = serve.Topic
 	Served         = serve.Served
 )
@@ -75,6 +82,7 @@ const (
 	Repaired          = findings.Repaired
 	Quarantined       = findings.Quarantined
 	Accepted          = findings.Accepted
+	FutureMargin      = schedule.FutureMargin
 )
 
 // ErrRefused means that a repair was not done, and would be refused again on the same facts.
@@ -106,3 +114,18 @@ func RejectedValue(err error) string { return repair.RejectedValue(err) }
 
 // Plan sorts the findings that have a repair into the order in which they are repaired.
 func Plan(all []Finding) []Finding { return repair.Plan(all) }
+
+// LoadCheckpoint reads how far was looked; To is 0 where nobody has.
+func LoadCheckpoint(ctx context.Context, a *arbiter.Arbiter) (Checkpoint, error) {
+	return schedule.LoadCheckpoint(ctx, a)
+}
+
+// LoadNamedCheckpoint is LoadCheckpoint for the watches with that Name.
+func LoadNamedCheckpoint(ctx context.Context, a *arbiter.Arbiter, name string) (Checkpoint, error) {
+	return schedule.LoadNamedCheckpoint(ctx, a, name)
+}
+
+// ResetCheckpoint has the next watch begin at a time (unix ms): what finished before it and was not looked at is not looked at.
+func ResetCheckpoint(ctx context.Context, a *arbiter.Arbiter, to int64) error {
+	return schedule.ResetCheckpoint(ctx, a, to)
+}

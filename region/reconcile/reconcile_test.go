@@ -7,9 +7,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
 	"github.com/lockstep-tx/lockstep/region/journal/sample"
-	"github.com/lockstep-tx/lockstep/region/reconcile/internal/compare"
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/drifttest"
-	"github.com/lockstep-tx/lockstep/region/reconcile/internal/remote"
 	"github.com/lockstep-tx/lockstep/region/registry"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
@@ -197,8 +195,4 @@ func TestOneRecordAmongManyIsFoundForFewBytes(t *testing.T) {
 	if rep.Transactions != uint64(n) || tier2 > 100_000 {
 		t.Fatalf("%d transactions, %d bytes", rep.Transactions, tier2)
 	}
-}
-
-func newScanner(p *drifttest.Pair) *compare.Scanner {
-	return &compare.Scanner{Client: remote.Client{Ask: p, Regions: []string{"east", "west"}, Table: registry.NewTable(nil)}, Owners: &slot.Map{}, Moving: time.Millisecond}
 }

@@ -1,4 +1,4 @@
-package reconcile
+package schedule
 
 import (
 	"context"
@@ -72,7 +72,7 @@ func (w *Scheduler) sumNewPostings(ctx context.Context) {
 }
 
 // changed returns the transactions of the seconds whose sums differ: those that are likely, and all that are possible.
-func (p *postingSums) changed(now map[int64]int64, slow []Span) (likely, possible []Span) {
+func (p *postingSums) changed(now map[int64]int64, slow []messages.Span) (likely, possible []messages.Span) {
 	for second := p.from; second < p.to; second++ {
 		if now[second] == p.sums[second] {
 			continue
@@ -82,8 +82,8 @@ func (p *postingSums) changed(now map[int64]int64, slow []Span) (likely, possibl
 		if verified := p.verified[second]; verified != 0 {
 			earliest = max(min(verified, at.UnixMilli()), at.Add(-recheckSpan).UnixMilli())
 		}
-		likely = append(likely, Span{From: at.Add(-usualLag).UnixMilli(), To: at.Add(usualLag).UnixMilli()})
-		possible = append(possible, Span{From: earliest, To: lastFinish(at, slow)})
+		likely = append(likely, messages.Span{From: at.Add(-usualLag).UnixMilli(), To: at.Add(usualLag).UnixMilli()})
+		possible = append(possible, messages.Span{From: earliest, To: lastFinish(at, slow)})
 	}
 	return likely, possible
 }
@@ -103,14 +103,14 @@ func (w *Scheduler) recheck(ctx context.Context) time.Duration {
 	begun := time.Now()
 	w.Memory.checkedAt = begun
 	// It ends at To. VerifiedTo moves back after a change, which must not hide the next change.
-	recent := Span{From: max(w.at.To-recheckSpan.Milliseconds(), w.first()), To: w.at.To}
+	recent := messages.Span{From: max(w.at.To-recheckSpan.Milliseconds(), w.first()), To: w.at.To}
 	rep := compare.NewReport(recent.To, w.windowPacer())
 	rep.LeftOut, rep.Behind = w.Scanner.LeftOut(), true
 	w.Scanner.Concurrent = w.KeepUp
 	*w.Scanner = *w.Scanner.Fork(recent.To)
 	sums := w.sumRecent(ctx, rep, recent)
 	w.recheckJournals(ctx, rep, sums, recent)
-	likely := map[string][]Span{}
+	likely := map[string][]messages.Span{}
 	for at, p := range w.Memory.places {
 		if region := sums[at.Region]; region != nil && region.postings[at.Participant] != nil {
 			likely[at.Region] = append(likely[at.Region], w.noteChanges(ctx, rep, p, region.postings[at.Participant])...)
@@ -131,7 +131,7 @@ func (w *Scheduler) recheck(ctx context.Context) time.Duration {
 }
 
 // sumRecent returns the sums by region.
-func (w *Scheduler) sumRecent(ctx context.Context, rep *compare.Report, recent Span) map[string]*recentSums {
+func (w *Scheduler) sumRecent(ctx context.Context, rep *compare.Report, recent messages.Span) map[string]*recentSums {
 	all := map[string]*recentSums{}
 	for _, region := range w.Scanner.Regions {
 		all[region] = &recentSums{postings: map[string]map[int64]int64{}}
@@ -157,7 +157,7 @@ func (w *Scheduler) sumRecent(ctx context.Context, rep *compare.Report, recent S
 }
 
 // recheckJournals compares the journals' rows in the seconds whose checksums differ.
-func (w *Scheduler) recheckJournals(ctx context.Context, rep *compare.Report, sums map[string]*recentSums, recent Span) {
+func (w *Scheduler) recheckJournals(ctx context.Context, rep *compare.Report, sums map[string]*recentSums, recent messages.Span) {
 	var checksums []map[int64]int64
 	for _, region := range sums {
 		checksums = append(checksums, region.journal)
@@ -175,7 +175,7 @@ func (w *Scheduler) recheckJournals(ctx context.Context, rep *compare.Report, su
 }
 
 // noteChanges makes all possible transactions due, and returns the likely ones. It keeps the old sums if the checkpoint is not saved.
-func (w *Scheduler) noteChanges(ctx context.Context, rep *compare.Report, p *postingSums, now map[int64]int64) []Span {
+func (w *Scheduler) noteChanges(ctx context.Context, rep *compare.Report, p *postingSums, now map[int64]int64) []messages.Span {
 	likely, possible := p.changed(now, w.Memory.slow)
 	next := w.at
 	for _, span := range w.withinVerified(possible) {
@@ -188,7 +188,7 @@ func (w *Scheduler) noteChanges(ctx context.Context, rep *compare.Report, p *pos
 }
 
 // withinVerified joins spans, and leaves out the times that no window has reached yet.
-func (w *Scheduler) withinVerified(spans []Span) (within []Span) {
+func (w *Scheduler) withinVerified(spans []messages.Span) (within []messages.Span) {
 	for _, span := range messages.Joined(spans, 0) {
 		if span.To = min(span.To, w.at.To); span.From < span.To {
 			within = append(within, span)
@@ -198,7 +198,7 @@ func (w *Scheduler) withinVerified(spans []Span) (within []Span) {
 }
 
 // newest returns the end of some sorted spans, with a total length of at most limit.
-func newest(spans []Span, limit time.Duration) (out []Span) {
+func newest(spans []messages.Span, limit time.Duration) (out []messages.Span) {
 	left := limit.Milliseconds()
 	for _, span := range slices.Backward(spans) {
 		if left == 0 {
@@ -209,4 +209,22 @@ func newest(spans []Span, limit time.Duration) (out []Span) {
 		out = append(out, span)
 	}
 	return out
+}
+
+// differingSeconds returns the parts of a span in which the regions' checksums differ. That is all of it if a region gave none.
+func differingSeconds(byRegion []map[int64]int64, within messages.Span) (differing []messages.Span) {
+	const nearMillis = 2000 // One request for both is cheaper.
+	for _, sums := range byRegion {
+		if sums == nil {
+			return []messages.Span{within}
+		}
+		for second, sum := range sums {
+			for _, other := range byRegion {
+				if other[second] != sum {
+					differing = append(differing, messages.Span{From: max(second*1000, within.From), To: min((second+1)*1000, within.To)})
+				}
+			}
+		}
+	}
+	return messages.Joined(differing, nearMillis)
 }

@@ -1,4 +1,4 @@
-package reconcile
+package schedule
 
 import (
 	"context"
@@ -8,11 +8,14 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/drifttest"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/findings"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/remote"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/serve"
 )
 
 func TestAPeriodThatExpiresBeforeItsScanIsAFinding(t *testing.T) {
 	p := drifttest.NewPair(t, 0, 0)
-	p.East.Mux = drifttest.NewMux(&Served{Journal: p.East.Journal, Index: 1, Bodies: time.Hour})
+	p.East.Mux = drifttest.NewMux(&serve.Served{Journal: p.East.Journal, Index: 1, Bodies: time.Hour})
 	w, _, _ := newWatch(p, time.Minute)
 	var from time.Time
 	for _, ago := range []time.Duration{3 * time.Hour, 2 * time.Hour} {
@@ -24,8 +27,8 @@ func TestAPeriodThatExpiresBeforeItsScanIsAFinding(t *testing.T) {
 			t.Fatal(err)
 		}
 		runWindows(p, w, 2)
-		all, err := List(t.Context(), w.Arbiter)
-		if err != nil || len(all) != 1 || all[0].Class != NotCompared || all[0].Status != Quarantined || all[0].Of.From != from.UnixMilli() {
+		all, err := findings.List(t.Context(), w.Arbiter)
+		if err != nil || len(all) != 1 || all[0].Class != findings.NotCompared || all[0].Status != findings.Quarantined || all[0].Of.From != from.UnixMilli() {
 			t.Fatalf("after %v without scans: %+v, %v", ago, all, err)
 		}
 	}
@@ -33,7 +36,7 @@ func TestAPeriodThatExpiresBeforeItsScanIsAFinding(t *testing.T) {
 
 // withoutOldData fails the comparison of the journals before a time.
 type withoutOldData struct {
-	Asker
+	remote.Asker
 	beforeMillis int64
 }
 

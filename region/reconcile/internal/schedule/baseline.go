@@ -1,4 +1,4 @@
-package reconcile
+package schedule
 
 import (
 	"cmp"
@@ -21,7 +21,7 @@ type Baseline struct {
 	// Sums is by REGION/PARTICIPANT.
 	Sums map[string]StoredSums `json:"sums,omitempty"`
 	// Slow covers the lives of the verified transactions that may have finished long after a posting.
-	Slow []Span `json:"slow,omitempty"`
+	Slow []messages.Span `json:"slow,omitempty"`
 }
 
 // StoredSums has one sum for each period of storedSeconds, from one Unix second to another. The last period may be shorter.
@@ -94,15 +94,15 @@ func newerBaseline(a, b *Baseline) *Baseline {
 }
 
 // noteSlow remembers the lives of slow transactions while their postings are rechecked. It ignores empty spans.
-func (m *Memory) noteSlow(lives ...Span) {
+func (m *Memory) noteSlow(lives ...messages.Span) {
 	oldest := time.Now().Add(-recheckSpan).UnixMilli()
-	m.slow = slices.DeleteFunc(slices.Concat(m.slow, lives), func(s Span) bool { return s.To < oldest })
-	slices.SortFunc(m.slow, func(a, b Span) int { return cmp.Or(cmp.Compare(a.To, b.To), cmp.Compare(a.From, b.From)) })
+	m.slow = slices.DeleteFunc(slices.Concat(m.slow, lives), func(s messages.Span) bool { return s.To < oldest })
+	slices.SortFunc(m.slow, func(a, b messages.Span) int { return cmp.Or(cmp.Compare(a.To, b.To), cmp.Compare(a.From, b.From)) })
 	m.slow = slices.Compact(m.slow)
 }
 
 // lastFinish returns a time in Unix milliseconds before which every verified transaction with a posting in a second has finished.
-func lastFinish(second time.Time, slow []Span) int64 {
+func lastFinish(second time.Time, slow []messages.Span) int64 {
 	last := second.Add(messages.FinishTime).UnixMilli()
 	for _, life := range slow {
 		if life.From < second.Add(usualLag).UnixMilli() {

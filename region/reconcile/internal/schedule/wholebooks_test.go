@@ -1,4 +1,4 @@
-package reconcile
+package schedule
 
 import (
 	"context"
@@ -11,6 +11,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/compare"
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/drifttest"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/findings"
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/messages"
 	"github.com/lockstep-tx/lockstep/region/registry"
 )
@@ -49,7 +50,7 @@ func TestABookThatTakesLongIsChecked(t *testing.T) {
 	largeBook(p, w, 2*time.Second)
 	w.Scanner.HTTP.Timeout = time.Second
 	runWindows(p, w, 2)
-	if len(found) != 1 || found[""] != AmountAltered || len(*said) > 0 || w.at.To < time.Now().Add(-time.Minute).UnixMilli() || w.at.Books == 0 {
+	if len(found) != 1 || found[""] != findings.AmountAltered || len(*said) > 0 || w.at.To < time.Now().Add(-time.Minute).UnixMilli() || w.at.Books == 0 {
 		t.Fatalf("%v, %q, %+v", found, *said, w.at)
 	}
 }
@@ -79,7 +80,7 @@ func TestNoWindowWaitsForAWholeBook(t *testing.T) {
 		stop()
 	}
 	_ = w.Run(ctx, 0) // until it is stopped
-	if checks += len(began); checks != 1 || len(found) != 1 || found[string(rows[1].Gid)] != RecordAltered || len(*said) > 0 || w.at.Books != 0 {
+	if checks += len(began); checks != 1 || len(found) != 1 || found[string(rows[1].Gid)] != findings.RecordAltered || len(*said) > 0 || w.at.Books != 0 {
 		t.Fatalf("%d checks, %v, %q, %+v", checks, found, *said, w.at)
 	}
 }
@@ -135,7 +136,7 @@ func TestAParticipantThatHangsDelaysNoOthersBooks(t *testing.T) {
 		}
 	}
 	_ = w.Run(ctx, 0) // until it is stopped
-	if len(found) != 1 || found[""] != AmountAltered || w.at.Books != 0 {
+	if len(found) != 1 || found[""] != findings.AmountAltered || w.at.Books != 0 {
 		t.Errorf("%v, %+v", found, w.at)
 	}
 }

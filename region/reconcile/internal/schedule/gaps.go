@@ -1,4 +1,4 @@
-package reconcile
+package schedule
 
 import (
 	"cmp"
@@ -17,13 +17,13 @@ import (
 // A failure that may pass is remembered until the same check succeeds.
 
 // notePassedOver gives up a period whose records have expired. It must not be left out of the checkpoint if that fails.
-func (w *Scheduler) passOver(ctx context.Context, rep *compare.Report, s Span) error {
+func (w *Scheduler) passOver(ctx context.Context, rep *compare.Report, s messages.Span) error {
 	if notePassedOver(rep, s); w.Survivors || w.at.At == 0 { // The first has another watch's checkpoint behind it, and the second has verified nothing.
 		return nil
 	}
-	f := Finding{Class: NotCompared, Region: "all", Of: s}
+	f := findings.Finding{Class: findings.NotCompared, Region: "all", Of: s}
 	findings.DescribePeriod(&f)
-	saved, err := Save(ctx, w.Arbiter, []Finding{f}, time.Now())
+	saved, err := findings.Save(ctx, w.Arbiter, []findings.Finding{f}, time.Now())
 	if err != nil {
 		return fmt.Errorf("record a period that was never compared: %w", err)
 	}

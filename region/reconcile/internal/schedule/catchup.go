@@ -1,4 +1,4 @@
-package reconcile
+package schedule
 
 import (
 	"cmp"
@@ -12,17 +12,17 @@ import (
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/messages"
 )
 
-// This file looks at what lies before the checkpoint: times in which something came late or was on its way, and everything a second time.
+// This section looks at what lies before the checkpoint: times in which something came late or was on its way, and everything a second time.
 
 // Due is a time that is to be looked at again, window after window.
 type Due struct {
-	Span
+	messages.Span
 	// Next is when, unix ms. Open: something in it was on its way.
 	Next int64 `json:"next"`
 	Open bool  `json:"open,omitempty"`
 	// Done is up to where that was done, and Left what was still on its way there.
-	Done int64 `json:"done,omitempty"`
-	Left Span  `json:"left,omitzero"`
+	Done int64         `json:"done,omitempty"`
+	Left messages.Span `json:"left,omitzero"`
 }
 
 const (
@@ -46,7 +46,7 @@ func (c *Checkpoint) stands() bool {
 }
 
 // later has a time looked at again that had something on its way; the older it is, the more rarely.
-func (c *Checkpoint) later(s Span) {
+func (c *Checkpoint) later(s messages.Span) {
 	if s.To == 0 {
 		return
 	}
@@ -67,7 +67,7 @@ func (c *Checkpoint) due(more ...Due) {
 
 // joinDue makes one of times that are no further apart than near. That one is begun anew: what came is maybe where it was done.
 func joinDue(all []Due, near int64) (out []Due) {
-	var spans []Span
+	var spans []messages.Span
 	for _, d := range all {
 		spans = append(spans, d.Span)
 	}
@@ -163,7 +163,7 @@ func (w *Scheduler) again(ctx context.Context, i int) time.Duration {
 	from, first := max(d.From, d.Done), w.firstUnverified()
 	var passed compare.Report
 	if from < first {
-		if err := w.passOver(ctx, &passed, Span{From: from, To: min(d.To, first)}); err != nil {
+		if err := w.passOver(ctx, &passed, messages.Span{From: from, To: min(d.To, first)}); err != nil {
 			w.tell(ctx, repeatCheck, &compare.Report{Behind: true, Skipped: []string{err.Error()}}, from, first, idle)
 			return idle
 		}
@@ -212,7 +212,7 @@ func (w *Scheduler) second(ctx context.Context) time.Duration {
 		}
 		next.Second, next.Began = next.To, begun.UnixMilli()
 	}
-	from, to := w.secondFrom(ctx, Span{From: end, To: next.Second}), next.Second
+	from, to := w.secondFrom(ctx, messages.Span{From: end, To: next.Second}), next.Second
 	rep := w.detect(ctx, from, to, compare.SecondPass)
 	if took := time.Since(begun) - rep.Slept(); took > secondLook {
 		w.stride = max(w.stride/2, strideMin)
@@ -236,8 +236,8 @@ func (w *Scheduler) second(ctx context.Context) time.Duration {
 }
 
 // secondFrom returns where the next step of the second pass begins, and shortens the stride to that. No window runs during a step.
-func (w *Scheduler) secondFrom(ctx context.Context, left Span) int64 {
-	planned := Span{From: max(left.From, left.To-w.stride.Milliseconds()), To: left.To}
+func (w *Scheduler) secondFrom(ctx context.Context, left messages.Span) int64 {
+	planned := messages.Span{From: max(left.From, left.To-w.stride.Milliseconds()), To: left.To}
 	from, answered := w.Scanner.Reach(ctx, planned, secondRows)
 	if !answered {
 		from = max(from, left.To-w.Window.Milliseconds())
@@ -249,7 +249,18 @@ func (w *Scheduler) secondFrom(ctx context.Context, left Span) int64 {
 }
 
 // notePassedOver says that nobody looks at a time any more.
-func notePassedOver(rep *compare.Report, s Span) {
+func notePassedOver(rep *compare.Report, s messages.Span) {
 	rep.PassedOver = append(rep.PassedOver, fmt.Sprintf("what finished from %s to %s: the regions have only its outcomes by now (--keep-finished), and nobody has compared it",
 		time.UnixMilli(s.From).UTC().Format(time.RFC3339), time.UnixMilli(s.To).UTC().Format(time.RFC3339)))
+}
+
+// This section lets a watch compare records that are past their retention, in journals that keep them until it has.
+// Scans pause while slots move. Without this, an unattended failback could leave a period that only an operator can accept.
+
+// firstUnverified is like first, for transactions that have not been compared yet.
+func (w *Scheduler) firstUnverified() int64 {
+	if !w.Awaited || w.awaiting == 0 {
+		return w.first()
+	}
+	return min(w.first(), w.awaiting)
 }

@@ -1,4 +1,4 @@
-package reconcile
+package schedule
 
 import (
 	"testing"
@@ -7,6 +7,8 @@ import (
 	"github.com/lockstep-tx/lockstep/region/arbiter"
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/compare"
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/drifttest"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/findings"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/messages"
 )
 
 // watchNumbered returns a watch over two regions. West's last account is altered.
@@ -34,7 +36,7 @@ func wantStep(t *testing.T, template *Scheduler, listed, want int) Checkpoint {
 
 func countUnresolved(t *testing.T, a *arbiter.Arbiter) (n int) {
 	t.Helper()
-	all, err := List(t.Context(), a)
+	all, err := findings.List(t.Context(), a)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -53,7 +55,7 @@ func TestAStepCostsTheSameAtAnySize(t *testing.T) {
 		west.LastChanged.Store(true)
 		wantStep(t, w, 10_000, 0)
 		window := &compare.Report{}
-		if w.Scanner.Fork(0).CompareChanged(t.Context(), window, "cards", Span{From: 1, To: 2}); len(window.Findings) != 1 {
+		if w.Scanner.Fork(0).CompareChanged(t.Context(), window, "cards", messages.Span{From: 1, To: 2}); len(window.Findings) != 1 {
 			t.Fatalf("the changed account has the findings %+v", window.Findings)
 		}
 		costs = append(costs, east.Summarized.Load()+west.Summarized.Load())
@@ -90,7 +92,7 @@ func TestALongHistoryIsNotReadAgainByTheNextStep(t *testing.T) {
 	w, east, west := watchNumbered(t, 10)
 	west.AlteredFrom.Store(10)
 	east.HistoryRows = 1_000_000
-	step := func() (AccountPass, int64) {
+	step := func() (compare.AccountPass, int64) {
 		restarted := *w
 		restarted.whole = whole{}
 		if err := restarted.load(t.Context()); err != nil {

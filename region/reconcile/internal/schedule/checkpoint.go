@@ -1,4 +1,4 @@
-package reconcile
+package schedule
 
 import (
 	"context"
@@ -11,6 +11,8 @@ import (
 
 	"github.com/lockstep-tx/lockstep/region/arbiter"
 	"github.com/lockstep-tx/lockstep/region/journal"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/compare"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/messages"
 )
 
 // Checkpoint is how far everything was looked at.
@@ -34,7 +36,7 @@ type Checkpoint struct {
 	// Books is since when the whole books of every participant were checked, unix ms.
 	Books int64 `json:"books,omitempty"`
 	// Passes has the progress over replicated accounts, by participant.
-	Passes map[string]AccountPass `json:"passes,omitempty"`
+	Passes map[string]compare.AccountPass `json:"passes,omitempty"`
 	// Excluded describes the data that the latest scans have not compared, although VerifiedTo has advanced.
 	Excluded []string `json:"excluded,omitempty"`
 
@@ -211,4 +213,10 @@ func ResetCheckpoint(ctx context.Context, a *arbiter.Arbiter, to int64) error {
 	at.To, at.At, at.Again = to, time.Now().UnixMilli(), nil
 	_, err = put(ctx, a, "", &at, map[string]*journal.Heads{}, rev)
 	return err
+}
+
+// TrimCutoff returns the time before which a journal that waits for this checkpoint may drop full records.
+// Those before expiredMillis are past their retention.
+func (c *Checkpoint) TrimCutoff(expiredMillis int64) int64 {
+	return min(expiredMillis, max(c.VerifiedTo(), expiredMillis-messages.LongestWaitForScan.Milliseconds()))
 }

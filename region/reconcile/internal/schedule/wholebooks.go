@@ -1,4 +1,4 @@
-package reconcile
+package schedule
 
 import (
 	"context"
@@ -186,4 +186,21 @@ func (all whole) shares() bool {
 		}
 	}
 	return false
+}
+
+// period is short enough for a repair to find its payloads in the journal.
+func (w *Scheduler) period() time.Duration {
+	if w.kept == 0 {
+		return compare.PassPeriod
+	}
+	return min(compare.PassPeriod, max(time.Since(time.UnixMilli(w.kept))/2, time.Minute).Round(time.Minute))
+}
+
+// passesWith returns the checkpoint's passes with one replaced, and without those of removed participants.
+func (w *Scheduler) passesWith(name string, pass compare.AccountPass) map[string]compare.AccountPass {
+	passes := map[string]compare.AccountPass{}
+	maps.Copy(passes, w.at.Passes)
+	passes[name] = pass
+	maps.DeleteFunc(passes, func(name string, _ compare.AccountPass) bool { return w.Scanner.Table.Named(name) == nil })
+	return passes
 }

@@ -1,4 +1,4 @@
-package reconcile
+package schedule
 
 import (
 	"context"
@@ -13,6 +13,8 @@ import (
 
 	"github.com/lockstep-tx/lockstep/region/protocol"
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/drifttest"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/findings"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/messages"
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/repair"
 	"github.com/lockstep-tx/lockstep/region/registry"
 	"github.com/lockstep-tx/lockstep/region/slot"
@@ -75,7 +77,7 @@ func watchOneAccount(t *testing.T) (w *Scheduler, east, west *oneAccount) {
 }
 
 // scanWindows calls between before each of some windows, and returns the unresolved findings.
-func scanWindows(t *testing.T, w *Scheduler, between func()) (unresolved []Finding) {
+func scanWindows(t *testing.T, w *Scheduler, between func()) (unresolved []findings.Finding) {
 	t.Helper()
 	for range 6 {
 		between()
@@ -87,7 +89,7 @@ func scanWindows(t *testing.T, w *Scheduler, between func()) (unresolved []Findi
 			t.Fatalf("the window is incomplete: %q", skipped)
 		}
 	}
-	all, err := List(t.Context(), w.Arbiter)
+	all, err := findings.List(t.Context(), w.Arbiter)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -119,7 +121,7 @@ func TestAWatchReportsAReplicaThatLacksAPostingWithoutARecord(t *testing.T) {
 				}
 			}
 			found := scanWindows(t, w, traffic)
-			if len(found) != 1 || found[0].Class != Unreplicated || found[0].Region != "west" || found[0].Account != "ann" || !found[0].MakesUnusable() {
+			if len(found) != 1 || found[0].Class != findings.Unreplicated || found[0].Region != "west" || found[0].Account != "ann" || !found[0].MakesUnusable() {
 				t.Fatalf("the findings are %+v", found)
 			}
 			west.sum.Add(1)
@@ -151,7 +153,7 @@ func TestAWatchReportsNoPostingThatMayStillArrive(t *testing.T) {
 			w.Scanner.SettledTo = func(context.Context) int64 { return w.From }
 		},
 		"an earlier transaction is still replicating": func(w *Scheduler, _, _ *oneAccount) {
-			w.at.Again = []Due{{Span: Span{From: w.From, To: w.From + 1}, Open: true}}
+			w.at.Again = []Due{{Span: messages.Span{From: w.From, To: w.From + 1}, Open: true}}
 		},
 		"a failed region has not recovered": func(w *Scheduler, _, _ *oneAccount) { w.Scanner.Owners[slot.Of("ann")].Lost = 101 },
 	} {
@@ -172,15 +174,15 @@ func TestAWatchReportsNoPostingThatMayStillArrive(t *testing.T) {
 
 func TestAWatchAddsNoFindingToOneThatExplainsTheAccount(t *testing.T) {
 	w, east, _ := watchOneAccount(t)
-	lost := Finding{Class: NeverTried, Region: "west", Participant: "cards", Account: "ann", Gid: "g", Branch: "01", Text: "lost"}
-	saved, err := Save(t.Context(), w.Arbiter, []Finding{lost}, time.Now())
+	lost := findings.Finding{Class: findings.NeverTried, Region: "west", Participant: "cards", Account: "ann", Gid: "g", Branch: "01", Text: "lost"}
+	saved, err := findings.Save(t.Context(), w.Arbiter, []findings.Finding{lost}, time.Now())
 	if err != nil {
 		t.Fatal(err)
 	}
-	if found := scanWindows(t, w, func() {}); len(found) != 1 || found[0].Class != NeverTried {
+	if found := scanWindows(t, w, func() {}); len(found) != 1 || found[0].Class != findings.NeverTried {
 		t.Fatalf("the findings are %+v", found)
 	}
-	if err := new(repair.Repairer).Decide(t.Context(), w.Arbiter, &saved[0], Decision{What: Accept}); err != nil {
+	if err := new(repair.Repairer).Decide(t.Context(), w.Arbiter, &saved[0], findings.Decision{What: findings.Accept}); err != nil {
 		t.Fatal(err)
 	}
 	if found := scanWindows(t, w, func() {}); len(found) > 0 {
@@ -189,7 +191,7 @@ func TestAWatchAddsNoFindingToOneThatExplainsTheAccount(t *testing.T) {
 	if found := scanWindows(t, w, func() { east.sum.Add(1) }); len(found) != 0 {
 		t.Errorf("while postings arrive, the findings are %+v", found)
 	}
-	if found := scanWindows(t, w, func() {}); len(found) != 1 || found[0].Class != Unreplicated {
+	if found := scanWindows(t, w, func() {}); len(found) != 1 || found[0].Class != findings.Unreplicated {
 		t.Errorf("after further postings were lost, the findings are %+v", found)
 	}
 }
