@@ -71,6 +71,9 @@ type dialect interface {
 }
 
 func newDialect(d Dialect, schema string) (dialect, error) {
+	if err := d.requireDriver(); err != nil {
+		return nil, err
+	}
 	if schema == "" {
 		schema = DefaultSchema
 	}

@@ -13,8 +13,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/go-sql-driver/mysql"
-
 	"github.com/lockstep-tx/lockstep/region/sqlconn"
 )
 
@@ -57,7 +55,7 @@ func (b *Barrier) beginWith(ctx context.Context, lockWait time.Duration, enter f
 
 func isMySQLDeadlock(err error) bool {
 	const deadlock = 1213
-	failure, ok := errors.AsType[*mysql.MySQLError](err)
+	failure, ok := errors.AsType[*sqlconn.MySQLError](err)
 	return ok && failure.Number == deadlock
 }
 

@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/go-sql-driver/mysql"
+	"github.com/lockstep-tx/lockstep/region/sqlconn"
 )
 
 // This file is what a repair needs of a barrier: to run under the fence rows, and to write a row again that was lost.
@@ -108,7 +108,7 @@ func (b *Barrier) kill(ctx context.Context, id int64) error {
 	defer cancel()
 	for {
 		_, err := b.db.ExecContext(ctx, fmt.Sprintf("KILL %d", id))
-		var gone *mysql.MySQLError
+		var gone *sqlconn.MySQLError
 		if err == nil || errors.As(err, &gone) && gone.Number == 1094 {
 			return nil
 		}

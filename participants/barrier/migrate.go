@@ -7,9 +7,6 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/go-sql-driver/mysql"
-
-	"github.com/jackc/pgx/v5"
 	"github.com/lockstep-tx/lockstep/participants/internal/sqlformat"
 	"github.com/lockstep-tx/lockstep/region/format"
 	"github.com/lockstep-tx/lockstep/region/sqlconn"
@@ -109,16 +106,6 @@ func addColumns(ctx context.Context, tx *sql.Tx, dialect dialect, kind Dialect) 
 
 // isDuplicateColumn: another process has added it meanwhile; MySQL's DDL commits by itself.
 func isDuplicateColumn(err error) bool {
-	var me *mysql.MySQLError
+	var me *sqlconn.MySQLError
 	return errors.As(err, &me) && me.Number == 1060
-}
-
-// OpenPostgres opens the database that url names (postgres://…) as a participant needs it. The caller closes it.
-func OpenPostgres(ctx context.Context, url string) (*sql.DB, error) {
-	config, err := pgx.ParseConfig(url)
-	if err != nil {
-		return nil, fmt.Errorf("open PostgreSQL: %w", err)
-	}
-	delete(config.RuntimeParams, "durability") // an option of the journal, which may share the URL
-	return ready(ctx, sqlconn.OpenPostgres(config, sqlconn.PostgresOptions{SynchronousSessions: true}), "PostgreSQL")
 }

@@ -9,9 +9,7 @@ import (
 	"io"
 	"net"
 	"slices"
-	"strings"
 
-	"github.com/go-sql-driver/mysql"
 	"github.com/lockstep-tx/lockstep/region/sqlconn"
 )
 
@@ -103,7 +101,7 @@ func (d mysqlDialect) stands(ctx context.Context, tx *sql.Tx, k key, op string) 
 
 // retryable: deadlock, lock wait over, a changed record (MariaDB 11), and what the server did on its own.
 func (mysqlDialect) retryable(err error) bool {
-	var me *mysql.MySQLError
+	var me *sqlconn.MySQLError
 	if errors.As(err, &me) {
 		switch me.Number {
 		case 1213, 1205, 1020, 1053, 1927, 4031, 1305: // 1305: the savepoint is gone, since a deadlock rolls all back
@@ -111,43 +109,13 @@ func (mysqlDialect) retryable(err error) bool {
 		}
 		return false
 	}
-	return errors.Is(err, mysql.ErrInvalidConn) || lostConnection(err)
+	return errors.Is(err, errInvalidMySQLConn) || lostConnection(err)
 }
 
 // lostConnection says that an error is of the connection and not an answer of the database.
 func lostConnection(err error) bool {
 	var ne net.Error
 	return errors.Is(err, driver.ErrBadConn) || errors.Is(err, sql.ErrConnDone) || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.As(err, &ne)
-}
-
-// OpenMySQL opens the database that dsn names (a mysql:// URL or go-sql-driver's form) as a participant needs it: times parsed as UTC,
-// arguments filled in on this side, which spares a round trip per statement. The caller closes it.
-func OpenMySQL(ctx context.Context, dsn string) (*sql.DB, error) {
-	cfg, err := parseMySQL(dsn)
-	if err != nil {
-		return nil, err
-	}
-	cfg.ParseTime, cfg.InterpolateParams = true, true
-	db, err := sqlconn.OpenMySQL(cfg)
-	if err != nil {
-		return nil, fmt.Errorf("open MySQL %s: %w", cfg.Addr, err)
-	}
-	return ready(ctx, db, "MySQL "+cfg.Addr)
-}
-
-func parseMySQL(dsn string) (*mysql.Config, error) {
-	if strings.HasPrefix(dsn, "mysql://") || strings.HasPrefix(dsn, "mariadb://") {
-		u, err := sqlconn.Parse(dsn)
-		if err != nil {
-			return nil, fmt.Errorf("the database's address: %w", err)
-		}
-		return u.MySQL, nil
-	}
-	cfg, err := mysql.ParseDSN(dsn)
-	if err != nil {
-		return nil, errors.New("the DSN is not of the form user:password@tcp(host:port)/database?options") // its text may hold the password
-	}
-	return cfg, nil
 }
 
 func ready(ctx context.Context, db *sql.DB, where string) (*sql.DB, error) {

@@ -8,9 +8,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/jackc/pgx/v5/pgconn"
-	_ "github.com/jackc/pgx/v5/stdlib" // the driver "pgx"
-
 	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
 	"github.com/lockstep-tx/lockstep/region/sqlconn"
 )
@@ -222,7 +219,7 @@ func (postgres) savepoint(ctx context.Context, tx *sql.Tx, stmts string) error {
 
 // retryable: serialization failure, deadlock, lock not available, and what the server did on its own.
 func (postgres) retryable(err error) bool {
-	var pe *pgconn.PgError
+	var pe *sqlconn.PostgresError
 	if errors.As(err, &pe) {
 		switch pe.Code {
 		case "40001", "40P01", "55P03", "25P02", "57P01", "57P02", "57P03":

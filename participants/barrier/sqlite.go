@@ -4,16 +4,13 @@ import (
 	"context"
 	"database/sql"
 	"database/sql/driver"
-	"errors"
 	"fmt"
 	"net/url"
 	"strings"
 	"time"
 
-	"modernc.org/sqlite" // and the driver "sqlite"
-	sqlite3 "modernc.org/sqlite/lib"
-
 	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
+	"github.com/lockstep-tx/lockstep/participants/internal/sqlformat"
 	"github.com/lockstep-tx/lockstep/participants/internal/stmtcache"
 )
 
@@ -65,10 +62,8 @@ func execEach(ctx context.Context, tx *sql.Tx, stmts string) error {
 }
 
 func (sqliteDialect) retryable(err error) bool {
-	var se *sqlite.Error
-	if errors.As(err, &se) {
-		code := se.Code() & 0xff
-		return code == sqlite3.SQLITE_BUSY || code == sqlite3.SQLITE_LOCKED
+	if isBusy, isSQLite := sqlformat.IsSQLiteBusy(err); isSQLite {
+		return isBusy
 	}
 	return lostConnection(err)
 }
@@ -78,6 +73,9 @@ func (sqliteDialect) retryable(err error) bool {
 // order instead of polling the lock; other processes are waited for up to 10 s. Reading gives connections beside it that only read. The
 // caller closes it.
 func OpenSQLite(ctx context.Context, file string) (*sql.DB, error) {
+	if err := SQLite.requireDriver(); err != nil {
+		return nil, err
+	}
 	open := func(options url.Values, pragmas ...string) (*sqliteFile, error) {
 		options["_pragma"] = append(pragmas, "busy_timeout(10000)")
 		dsn := url.URL{Scheme: "file", Opaque: (&url.URL{Path: file}).EscapedPath(), RawQuery: options.Encode()}

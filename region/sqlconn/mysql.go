@@ -1,3 +1,5 @@
+//go:build !lockstep_no_mysql
+
 package sqlconn
 
 import (
@@ -76,3 +78,6 @@ func (c *mysqlConn) readOnly(ctx context.Context) (bool, error) {
 	err = rows.Next(value)
 	return fmt.Sprint(value[0]) != "0", errors.Join(err, rows.Close())
 }
+
+// MySQLError is an error of the server.
+type MySQLError = mysql.MySQLError

@@ -1,3 +1,5 @@
+//go:build !lockstep_no_postgres
+
 package sqlconn
 
 import (
@@ -8,7 +10,6 @@ import (
 	"fmt"
 	"regexp"
 	"slices"
-	"sync/atomic"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
@@ -23,17 +24,6 @@ import (
 //  2. A queued statement is sent before any later one, and before the commit.
 //  3. If a queued statement fails, so does everything after it except the rollback. Its caller was told that it succeeded,
 //     so no savepoint may undo it while the rest commits.
-
-var pipelining atomic.Bool
-
-// EnablePipelining applies to new connections of OpenPostgres. It is off in users' programs, which may need the driver's own connection type.
-func EnablePipelining() { pipelining.Store(true) }
-
-type queuedKey struct{}
-
-// Queued returns a context for one call of BeginTx or ExecContext whose result the caller does not need. It must be a single
-// statement. The call may return before the statement is sent, and a later call of the transaction then returns its error.
-func Queued(ctx context.Context) context.Context { return context.WithValue(ctx, queuedKey{}, true) }
 
 func isQueued(ctx context.Context) bool { return ctx.Value(queuedKey{}) != nil }
 

@@ -1,3 +1,5 @@
+//go:build !lockstep_no_postgres
+
 package sqlconn
 
 import (
@@ -9,6 +11,7 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/stdlib"
 )
 
@@ -151,6 +154,11 @@ func (c synchronousConn) ExecContext(ctx context.Context, query string, args []d
 	return result, tx.Commit()
 }
 
-// Unsized hides the length of an array parameter, such as $1::text[], from PostgreSQL's planner. The planner otherwise finds its plan
-// for a short array cheaper than the cached one, and plans a prepared statement again at every call. That costs more than running it.
-func Unsized(array string) string { return "(SELECT " + array + ")" }
+func countCancelledWait(_ *pgconn.PgConn, n *pgconn.Notice) {
+	if n.Routine == "SyncRepWaitForLSN" { // The message is translated, and its code is that of any warning.
+		cancelledWaits.Add(1)
+	}
+}
+
+// PostgresError is an error of the server.
+type PostgresError = pgconn.PgError

@@ -1,3 +1,5 @@
+//go:build !lockstep_no_postgres
+
 package sqlconn
 
 import (
@@ -13,45 +15,6 @@ import (
 )
 
 // This file lets several queries of a pipelined transaction share an exchange.
-
-type (
-	joinedKey    struct{}
-	readAheadKey struct{}
-)
-
-// Joined returns a context for one call of QueryContext that may share an exchange with the queued statements. The result must fit
-// in memory, and have only text, bytes, integers and booleans.
-func Joined(ctx context.Context) context.Context { return context.WithValue(ctx, joinedKey{}, true) }
-
-// readAhead has the queries that were announced and not yet made. It belongs to one goroutine at a time.
-type readAhead struct {
-	announcing bool
-	tx         *pipelinedTx
-	queries    []*statement
-}
-
-// ReadAhead announces the Joined queries that are about to be made in a PostgreSQL transaction that began with Queued.
-//
-// announce makes them with the context that it gets, by QueryContext or ExecContext. They are then only queued, and return no rows. A query with the returned
-// context, the same text and the same arguments takes the real result, once. That result is from the time of the announcement, so the
-// caller must already have queued the statements that take its locks, and must not write those rows in between.
-// Without pipelining, announce is not called.
-func ReadAhead(ctx context.Context, announce func(context.Context) error) (context.Context, error) {
-	if !pipelining.Load() {
-		return ctx, nil
-	}
-	ahead := &readAhead{announcing: true}
-	ctx = context.WithValue(ctx, readAheadKey{}, ahead)
-	err := announce(ctx)
-	ahead.announcing = false
-	return ctx, err
-}
-
-// IsAnnouncing reports whether ctx is that of a running announce function.
-func IsAnnouncing(ctx context.Context) bool {
-	ahead, _ := ctx.Value(readAheadKey{}).(*readAhead)
-	return ahead != nil && ahead.announcing
-}
 
 // query returns nil and no error if the queue is sent, and the driver must make the query.
 func (t *pipelinedTx) query(ctx context.Context, s *statement) (*bufferedRows, error) {

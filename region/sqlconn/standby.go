@@ -9,8 +9,6 @@ import (
 	"strconv"
 	"sync/atomic"
 	"time"
-
-	"github.com/jackc/pgx/v5/pgconn"
 )
 
 // ErrNotReplicated means that a commit may exist only on the primary. Repeat the work.
@@ -18,12 +16,6 @@ var ErrNotReplicated = errors.New("the wait for the synchronous standby was canc
 
 // cancelledWaits counts, for all pools of OpenPostgres, the commits that PostgreSQL reported as successful without its standby.
 var cancelledWaits atomic.Int64
-
-func countCancelledWait(_ *pgconn.PgConn, n *pgconn.Notice) {
-	if n.Routine == "SyncRepWaitForLSN" { // The message is translated, and its code is that of any warning.
-		cancelledWaits.Add(1)
-	}
-}
 
 // Replicated runs commit, and fails if somebody cancelled its wait for the standby. PostgreSQL only warns of that.
 //

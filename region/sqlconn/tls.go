@@ -1,3 +1,5 @@
+//go:build !lockstep_no_mysql
+
 package sqlconn
 
 import (

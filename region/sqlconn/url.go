@@ -1,24 +1,18 @@
 package sqlconn
 
 import (
-	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"maps"
-	"net"
 	"net/url"
 	"slices"
 	"strings"
-
-	"github.com/go-sql-driver/mysql"
-	"github.com/jackc/pgx/v5"
 )
 
 // URL is a parsed database URL. Exactly one of Postgres and MySQL is set.
 type URL struct {
-	Postgres *pgx.ConnConfig
-	MySQL    *mysql.Config
+	Postgres *postgresConfig
+	MySQL    *mysqlConfig
 	// DriverOptions names the options of a MySQL URL that were passed on to the driver, in sorted order.
 	DriverOptions []string
 	// ServerDurability is set by durability=server, which accepts the server's own durability settings.
@@ -67,53 +61,4 @@ func withoutOptions(query string, names ...string) string {
 		name, _, _ := strings.Cut(option, "=")
 		return option == "" || slices.Contains(names, name)
 	}), "&")
-}
-
-func parsePostgres(u *url.URL, query url.Values) (*pgx.ConnConfig, error) {
-	config, err := pgx.ParseConfig(u.String())
-	if err != nil {
-		password, _ := u.User.Password()
-		text := err.Error()
-		for _, secret := range []string{password, query.Get("password"), query.Get("sslpassword")} {
-			if secret != "" {
-				text = strings.NewReplacer(secret, "xxxxx", url.QueryEscape(secret), "xxxxx", url.PathEscape(secret), "xxxxx").Replace(text)
-			}
-		}
-		return nil, errors.New(text)
-	}
-	config.ConnectTimeout = cmp.Or(config.ConnectTimeout, connectTimeout)
-	return config, nil
-}
-
-func parseMySQL(u *url.URL, query url.Values) (*mysql.Config, error) {
-	host := cmp.Or(u.Hostname(), "127.0.0.1")
-	address := net.JoinHostPort(host, cmp.Or(u.Port(), "3306"))
-	if query.Has("strict") { // the driver panics on it
-		return nil, errors.New("unknown option strict; the driver no longer has it")
-	}
-	config, err := mysql.ParseDSN("tcp(" + address + ")/?" + strings.ReplaceAll(u.RawQuery, "/", "%2F"))
-	if err != nil {
-		return nil, err
-	}
-	config.User = u.User.Username()
-	config.Passwd, _ = u.User.Password()
-	config.DBName = strings.TrimPrefix(u.Path, "/")
-	config.Timeout = cmp.Or(config.Timeout, connectTimeout)
-	if socket := query.Get("socket"); socket != "" {
-		config.Net, config.Addr = "unix", socket
-	}
-	if !query.Has("tls") {
-		loadTLS := func(_ context.Context, c *mysql.Config) (err error) {
-			c.TLS, c.AllowFallbackToPlaintext, err = mysqlTLS(query, host)
-			return err
-		}
-		// Loading the files again for each connection picks up rotated certificates.
-		return config, errors.Join(loadTLS(context.Background(), config), config.Apply(mysql.BeforeConnect(loadTLS)))
-	}
-	for name := range query {
-		if strings.HasPrefix(name, "ssl") {
-			return nil, fmt.Errorf("the options tls and %s conflict; remove tls", name)
-		}
-	}
-	return config, nil
 }

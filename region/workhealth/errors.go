@@ -7,8 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/go-sql-driver/mysql"
-	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/lockstep-tx/lockstep/region/sqlconn"
 )
 
 // sqliteError matches the SQLite driver's errors without linking it.
@@ -32,10 +31,10 @@ var (
 
 // faultIn reports whether a database server has rejected the work. Viewers read the result, so it leaves out the messages that quote values.
 func faultIn(err error) (Fault, bool) {
-	if e, ok := errors.AsType[*pgconn.PgError](err); ok {
+	if e, ok := errors.AsType[*sqlconn.PostgresError](err); ok {
 		return serverFault(e.Code, e.Error(), strings.HasPrefix(e.Code, "22"), slices.Contains(postgresServerFaults, e.Code))
 	}
-	if e, ok := errors.AsType[*mysql.MySQLError](err); ok {
+	if e, ok := errors.AsType[*sqlconn.MySQLError](err); ok {
 		const duplicateEntry, incorrectValue = 1062, 1366
 		state := string(e.SQLState[:])
 		quotes := strings.HasPrefix(state, "22") || e.Number == duplicateEntry || e.Number == incorrectValue

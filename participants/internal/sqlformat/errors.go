@@ -5,9 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/go-sql-driver/mysql"
-	"modernc.org/sqlite"
-	sqlite3 "modernc.org/sqlite/lib"
+	"github.com/lockstep-tx/lockstep/region/sqlconn"
 )
 
 const (
@@ -28,6 +26,11 @@ const (
 	mysqlIncorrectValue      = 1366
 	mysqlReadOnlyTransaction = 1792
 	mysqlCheckViolated       = 3819
+
+	sqliteBusy       = 5
+	sqliteLocked     = 6
+	sqliteReadOnly   = 8
+	sqliteConstraint = 19
 )
 
 // IsMissingTable reports whether a statement failed because its table or schema does not exist.
@@ -38,10 +41,9 @@ func IsMissingTable(err error) bool {
 
 // IsDenied reports whether a statement failed because the user lacks a privilege or the database is read-only.
 func IsDenied(err error) bool {
-	var lite *sqlite.Error
 	return isPostgres(err, pgInsufficientPrivilege, pgReadOnlyTransaction) ||
 		isMySQL(err, mysqlDatabaseDenied, mysqlTableDenied, mysqlReadOnlyServer, mysqlReadOnlyTransaction) ||
-		errors.As(err, &lite) && lite.Code()&0xff == sqlite3.SQLITE_READONLY
+		sqliteCode(err) == sqliteReadOnly
 }
 
 // IsRejectedValue reports whether a statement failed because of a value that a column's type or a constraint does not admit.
@@ -49,10 +51,10 @@ func IsRejectedValue(err error) bool {
 	var state string
 	if pg, ok := errors.AsType[postgresError](err); ok {
 		state = pg.SQLState()
-	} else if my, ok := errors.AsType[*mysql.MySQLError](err); ok {
+	} else if my, ok := errors.AsType[*sqlconn.MySQLError](err); ok {
 		state = string(my.SQLState[:])
-	} else if lite, ok := errors.AsType[*sqlite.Error](err); ok {
-		return lite.Code()&0xff == sqlite3.SQLITE_CONSTRAINT
+	} else {
+		return sqliteCode(err) == sqliteConstraint
 	}
 	const dataException, constraintViolation = "22", "23"
 	return strings.HasPrefix(state, dataException) || strings.HasPrefix(state, constraintViolation) || isMySQL(err, mysqlNoDefault, mysqlIncorrectValue, mysqlCheckViolated)
@@ -61,6 +63,12 @@ func IsRejectedValue(err error) bool {
 // IsLockTimeout reports whether a statement gave up waiting for a lock.
 func IsLockTimeout(err error) bool {
 	return isPostgres(err, pgLockNotAvailable) || isMySQL(err, mysqlLockWaitTimeout)
+}
+
+// IsSQLiteBusy reports whether SQLite has found its database or a table locked. isSQLite is false for any other driver's error.
+func IsSQLiteBusy(err error) (isBusy, isSQLite bool) {
+	code := sqliteCode(err)
+	return code == sqliteBusy || code == sqliteLocked, code != 0
 }
 
 // IsInvalidText reports whether PostgreSQL could not convert a text to another type.
@@ -88,6 +96,6 @@ func isPostgres(err error, states ...string) bool {
 }
 
 func isMySQL(err error, numbers ...uint16) bool {
-	var my *mysql.MySQLError
+	var my *sqlconn.MySQLError
 	return errors.As(err, &my) && slices.Contains(numbers, my.Number)
 }
