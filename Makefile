@@ -25,9 +25,13 @@ FUZZTIME ?= 20s
 DIR ?= .dev
 VERSION := $(shell git describe --tags --always --dirty 2>/dev/null || echo unknown)
 
+FIRST_TARGETS := demo build unit test chaos help
+
 .PHONY: help
 help: ## show this list
-	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /\1\t/' | expand -t 17
+	@awk -F ':.*## ' -v first='$(FIRST_TARGETS)' '/^## / {rest = rest "\n" substr($$0, 4) "\n"} \
+	  /^[a-z-]+:.*## / {line[$$1] = sprintf("  %-23s %s\n", $$1, $$2); if (!index(" " first " ", " " $$1 " ")) rest = rest line[$$1]} \
+	  END {print "Start here"; n = split(first, names, " "); for (i = 1; i <= n; i++) printf "%s", line[names[i]]; printf "%s", rest}' $(MAKEFILE_LIST)
 
 ## Building
 
@@ -63,6 +67,8 @@ DEMO_KAFKA := $(if $(filter real,$(KAFKA)), --kafka "$$LOCKSTEP_TEST_KAFKA_URL")
 demo: $(if $(DB)$(KAFKA),devctl) ## two regions: a kill, a handover, a cut, drift, an unattended failover and failback; counted to the cent (DB=postgres or mysql, KAFKA=real: private servers)
 	$(BUILD) $(PROGRAMS) $(CHAOS_PROGRAM)
 	@$(if $(DB)$(KAFKA),bin/devctl run -- sh -c 'exec bin/lockstep demo$(DEMO_DB)$(DEMO_KAFKA)',bin/lockstep demo)
+
+## Generating and checking code
 
 .PHONY: generate
 generate: ## regenerate what is generated from the code
@@ -224,6 +230,8 @@ test-vendors: ## channel signatures and ISO 8583 messages against the vendors' S
 race: ## the core packages under the race detector, without servers
 	$(RACETEST) $(RACE)
 
+## Model checking and simulation
+
 .PHONY: spec
 spec: devctl ## Spin on the model of the protocol over two regions, the larger worlds too (minutes, 1 GiB)
 	@bin/devctl run -- $(GO) test -tags servers -count=1 -v -timeout 60m ./chaos/spec -spec.all
@@ -250,6 +258,8 @@ comma := ,
 CHAOS_WORDS = $(subst =, ,$(subst $(comma), ,$(CHAOS_ARGS)))
 PAYMENT_FLAGS = --seed --verbose --out --bin --every-column --hang-after --kafka-libs
 PAYMENT_FLAGS += $(if $(filter handover drift partition kill region-loss survive,$(CHAOS_WORDS)),--scenario)
+
+## Chaos and fuzzing
 
 .PHONY: chaos
 chaos: ## for pull requests: the payment service through a handover, drift, a partition, kills and a region loss with and without an operator; reports in CHAOS_OUT (docs/chaos.md)
