@@ -15,16 +15,16 @@ import (
 func (s *Service) answerPosted(ctx context.Context, keys []string, answers map[string]any) (others []string, _ error) {
 	questions, byDatabase := map[barrier.BranchKey]string{}, map[*Service][]barrier.BranchKey{}
 	for _, key := range keys {
-		gid, branchID, account, ok := core.ParsePosted(key)
+		q, ok := core.ParsePosted(key)
 		if !ok {
 			others = append(others, key)
 			continue
 		}
-		database, err := s.databaseOf(account)
+		database, err := s.databaseOf(q.Account)
 		if err != nil {
 			return nil, err
 		}
-		k := barrier.BranchKey{Gid: gid, Branch: branchID}
+		k := barrier.BranchKey{Gid: q.Gid, Branch: q.BranchID}
 		questions[k] = key
 		byDatabase[database] = append(byDatabase[database], k)
 	}

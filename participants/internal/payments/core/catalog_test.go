@@ -66,10 +66,11 @@ type answerKey struct {
 	blocked  bool
 	accounts [8]*version
 	// text is a reason, a verdict, or the replies with a line each.
-	text                           string
-	phase                          phase
-	asSent, rebuilt, afterFailover bool
-	atCommit                       bool
+	text            string
+	phase           phase
+	asSent, rebuilt bool
+	moves           uint8
+	atCommit        bool
 }
 
 type catalog struct {
@@ -198,7 +199,7 @@ func (m *model) answer(p *position, key answerKey) Answer {
 	case Loaded:
 		answer.Accounts = View{}
 		for i, id := range p.action.(Read).IDs {
-			snap := Snapshot{Account: key.accounts[i].Account, Region: "west", Format: m.format, epoch: m.epoch(id, key.stage != healthy)}
+			snap := Snapshot{Account: key.accounts[i].Account, Region: "west", Format: m.format, epoch: m.epoch(id, key.stage.moves())}
 			if m.startsInEast(id) && key.stage == failedOver {
 				snap.FailedRegion, snap.blocked = "east", key.blocked
 			}
@@ -214,9 +215,9 @@ func (m *model) answer(p *position, key answerKey) Answer {
 	return answer
 }
 
-func (m *model) epoch(id string, afterFailover bool) int64 {
-	if afterFailover && m.startsInEast(id) {
-		return 2
+func (m *model) epoch(id string, moves uint8) int64 {
+	if m.startsInEast(id) {
+		return 1 + int64(moves)
 	}
 	return 1
 }
@@ -229,7 +230,7 @@ func (m *model) report(p *position, key answerKey) client.State {
 	if lookUp, ok := p.action.(LookUp); ok {
 		tx.Gid = lookUp.Gid
 	} else {
-		tx.Gid, tx.Epoch = p.body.gid, m.epoch(p.body.payer, key.afterFailover)
+		tx.Gid, tx.Epoch = p.body.gid, m.epoch(p.body.payer, key.moves)
 	}
 	if key.phase != trying {
 		tx.DecidedAt, tx.Reason = 1, key.text

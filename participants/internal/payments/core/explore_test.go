@@ -69,7 +69,7 @@ func scenarios() []scenario {
 }
 
 // explore visits every scenario with the buyer, the merchant, and both in the region that fails. It returns the steps that it has seen.
-// A fault is an error, a timeout, a slow confirm or a risk denial. A failover, a return and an operator's decisions are free.
+// A fault is an error, a timeout, a slow confirm or a risk denial. A failover, a return, a failback and an operator's decisions are free.
 func explore(t *testing.T, faults, format int) map[transition]bool {
 	transitions := map[transition]bool{}
 	for _, s := range scenarios() {

@@ -162,10 +162,10 @@ func (e *explorer) observe(w *world, p *position) answerKey {
 		}
 	case Execute:
 		tx := w.find(p.body.gid)
-		if tx.phase == doubted || tx.rebuilt && w.stage == recovered && tx.phase == committed && tx.isPartlyPosted() {
+		if tx.phase == doubted || tx.rebuilt && w.stage >= recovered && tx.phase == committed && tx.isPartlyPosted() {
 			return answerKey{kind: Failed}
 		}
-		return answerKey{kind: Executed, phase: tx.phase, text: tx.reason, rebuilt: tx.rebuilt, afterFailover: tx.afterFailover, asSent: tx.rebuilt || tx.payloads == p.body.payloads}
+		return answerKey{kind: Executed, phase: tx.phase, text: tx.reason, rebuilt: tx.rebuilt, moves: tx.moves, asSent: tx.rebuilt || tx.payloads == p.body.payloads}
 	}
 	return answerKey{kind: Screened}
 }
@@ -254,6 +254,10 @@ func (e *explorer) visit(w *world) {
 	switch w.stage {
 	case healthy:
 		e.moveToFailover(w)
+	case recovered:
+		if w.clients[0].at != nil || w.clients[1].at != nil { // Only a pass that spans the move can notice it.
+			e.branch(w, 0, move{"the slots return", "to east"}, e.failBack)
+		}
 	case failedOver:
 		e.branch(w, 0, move{"east returns", "with its disks"}, always(e.returnWithDisks))
 		if !e.branch(w, 0, move{"east returns", "without its disks"}, e.recoverWithoutDisks) && isQuiet {

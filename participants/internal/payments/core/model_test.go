@@ -12,7 +12,7 @@ import (
 // The accounts change only through the real branches. Requests are decided only by the real Step.
 //
 // It leaves out what the coordinator's own simulator covers. A transaction's tries run together, and so do a request's reads.
-// Only east fails, once. There is no failback, and the coordinators forget nothing.
+// Only east fails, once. Its slots return after its recovery. The coordinators forget nothing.
 
 // phase is a transaction's state at the coordinator that owns its slot now.
 type phase uint8
@@ -45,8 +45,8 @@ type transaction struct {
 	position uint8
 	// rebuilt means that the record was made from the participants' rows, so it lacks the payloads and the branches in east.
 	rebuilt bool
-	// afterFailover means that the record was created under the new epoch.
-	afterFailover bool
+	// moves counts the moves of east's slots before the record was created.
+	moves uint8
 	// unreplicated is the body that east has committed, and that west does not know.
 	unreplicated *body
 }
@@ -67,7 +67,13 @@ const (
 	healthy stage = iota
 	failedOver
 	recovered
+	failedBack
 )
+
+// moves counts the changes of owner of east's slots. Each raises their epoch.
+func (s stage) moves() uint8 {
+	return [...]uint8{healthy: 0, failedOver: 1, recovered: 1, failedBack: 2}[s]
+}
 
 type policy string
 
@@ -271,7 +277,7 @@ func (m *model) end(w *world, tx *transaction, timedOut bool) {
 // refusesEpoch reports whether the coordinator starts nothing, because the request has read the slot before its failover.
 func (m *model) refusesEpoch(w *world, p *position) bool {
 	execute, tx := p.action.(Execute), w.find(p.body.gid)
-	current := strconv.FormatInt(m.epoch(p.body.payer, w.stage != healthy), 10)
+	current := strconv.FormatInt(m.epoch(p.body.payer, w.stage.moves()), 10)
 	return (tx == nil || tx.phase == unknown) && execute.RequiresEpoch() && execute.Tx.Labels[epochLabel] != current
 }
 
@@ -284,9 +290,9 @@ func (m *model) submit(w *world, b *body) *transaction {
 	}
 	switch {
 	case tx.phase == unknown, tx.phase == doubted && (tx.rebuilt || tx.payloads == b.payloads):
-		tx.body, tx.phase, tx.rebuilt, tx.afterFailover = b, trying, false, w.stage != healthy
+		tx.body, tx.phase, tx.rebuilt, tx.moves = b, trying, false, w.stage.moves()
 		m.try(w, tx)
-	case tx.phase == committed && tx.rebuilt && (b.isReplay || w.stage == recovered && m.admitsMissing(w, b, tx.posted)):
+	case tx.phase == committed && tx.rebuilt && (b.isReplay || w.stage >= recovered && m.admitsMissing(w, b, tx.posted)):
 		tx.body = b // The repeat supplies the lost branches.
 		m.post(w, tx, tx.all())
 	}
@@ -346,7 +352,7 @@ func (m *model) loseRecord(w *world, tx *transaction, isCommit bool) {
 	if isCommit {
 		tx.unreplicated = tx.body
 	}
-	tx.reason, tx.rebuilt, tx.afterFailover = "", tx.tried != 0, true
+	tx.reason, tx.rebuilt, tx.moves = "", tx.tried != 0, w.stage.moves()
 	switch {
 	case tx.tried == 0:
 		tx.phase = unknown
@@ -381,6 +387,14 @@ func (m *model) returnWithDisks(w *world) {
 	w.endRecovery()
 }
 
+// failBack is a handover, which loses nothing. It waits for the open transactions of the moving slots.
+func (m *model) failBack(w *world) (possible bool) {
+	w.stage = failedBack
+	return !slices.ContainsFunc(w.transactions, func(tx transaction) bool {
+		return m.startsInEast(tx.payer) && (tx.phase == trying || tx.phase == committing)
+	})
+}
+
 // endRecovery also forgets what no longer matters, so that more worlds are equal.
 func (w *world) endRecovery() {
 	w.stage = recovered
@@ -394,9 +408,9 @@ func (w *world) endRecovery() {
 
 // answerQuestion is the reply of the home of a question's account.
 func (m *model) answerQuestion(w *world, question string) string {
-	if gid, branchID, _, ok := ParsePosted(question); ok {
-		tx := w.find(gid)
-		return strconv.FormatBool(tx != nil && tx.posted.has(int(branchID[0]-'1')))
+	if q, ok := ParsePosted(question); ok {
+		tx := w.find(q.Gid)
+		return strconv.FormatBool(tx != nil && tx.posted.has(int(q.BranchID[0]-'1')))
 	}
 	merchantTag, buyer, _ := ParseUnlogged(question)
 	var unlogged UnloggedRefunds

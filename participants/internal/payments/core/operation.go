@@ -146,6 +146,12 @@ func (op Operation) RequestDigest() string {
 // maxLostSteps keeps the marks of a lost payment within the reserve of fitsArbiter. Further articles need their stock.
 const maxLostSteps = 50
 
+// These are positions in Steps: of the step that logs any event, and of a payment's debit of its buyer.
+const logStep, debitStep = 0, 1
+
+// branchID returns the id of the step at a position.
+func branchID(step int) string { return strconv.Itoa(step + 1) }
+
 // Steps returns the event's branches. The first one logs it.
 func (e Event) Steps() []BranchCall {
 	steps := []BranchCall{{BranchLog, Posting{Account: e.Account, Event: &e, Lost: e.lost}}}
@@ -217,7 +223,7 @@ func (e Event) regionalTransaction(participant string) client.Tx {
 	e.Gid = e.GidOf(participant, e.Attempt)
 	tx := client.Tx{Gid: e.Gid, Labels: e.labels()}
 	for i, s := range e.Steps() {
-		tx.Branches = append(tx.Branches, s.AsBranch(participant, strconv.Itoa(i+1)))
+		tx.Branches = append(tx.Branches, s.AsBranch(participant, branchID(i)))
 	}
 	return tx
 }

@@ -61,12 +61,11 @@ func (e *explorer) checkAlways(w *world) {
 
 // checkSubmission requires that a new refund returns money that was taken. A pass that began before the failover cannot know.
 func (e *explorer) checkSubmission(w *world, c clientState) {
-	const debit = 1
 	b := c.at.body
 	if b.op.Refund == nil || w.find(b.gid) != nil || !strings.HasSuffix(b.gid, "-0") || w.stage != healthy && !c.sawFailover {
 		return
 	}
-	if charge := w.find(b.op.Refund.Charge); charge.posted.has(0) && !charge.posted.has(debit) {
+	if charge := w.find(b.op.Refund.Charge); charge.posted.has(0) && !charge.posted.has(debitStep) {
 		e.violate("a refund starts although its payment's debit is not posted")
 	}
 }
@@ -123,8 +122,26 @@ func (e *explorer) checkAtRest(w *world) {
 	if received := e.state(w, AccountID(KindBuyer, "", "ann")).Received; received > paid && w.policy == block {
 		e.violate("the buyer has received %d for a payment of %d", received, paid)
 	}
-	if !w.needsAnOperator() {
-		e.checkMoney(w)
+	if w.needsAnOperator() {
+		e.followRunbook(w)
+		e.checkAlways(w)
+	} else {
+		e.checkAccounts(w)
+	}
+	e.checkConservation(w)
+}
+
+// followRunbook takes the operator's steps for the cases of needsAnOperator. Stock is corrected by a deposit, which moves no money.
+func (e *explorer) followRunbook(w *world) {
+	for i := range w.transactions {
+		if tx := &w.transactions[i]; tx.phase == aborting && !tx.postsOnlyStock() { // region divergence post
+			e.commit(w, tx)
+		}
+	}
+	for _, tx := range slices.Clone(w.transactions) {
+		if tx.op.Refund != nil && tx.isPartlyPosted() {
+			e.runAlone(w, e.start("listed "+tx.gid, Refund{Account: tx.op.Account, RefundRequest: tx.op.Refund.RefundRequest}, 2))
+		}
 	}
 }
 
@@ -196,17 +213,30 @@ func (e *explorer) checkAnswer(w *world, client, n int, end Finish) {
 	}
 }
 
-func (e *explorer) checkMoney(w *world) {
+func (e *explorer) checkConservation(w *world) {
 	var deposited, gained int64
 	for _, tx := range w.transactions {
-		if tx.isPartlyPosted() && tx.op.PostsElsewhere() {
-			e.violate("%s", move{"only some branches are posted", tx.body})
-		}
 		if tx.op.Deposit != nil && tx.posted != 0 {
 			deposited += tx.op.Deposit.Amount
 		}
 		if tx.op.Withdraw != nil && tx.op.Withdraw.To == "" && tx.posted != 0 {
 			deposited -= tx.op.Withdraw.Amount
+		}
+	}
+	for _, id := range e.ids {
+		if kind, _, _ := SplitID(id); kind == KindBuyer || kind == KindMerchant {
+			gained += e.state(w, id).Available() - e.opened(id).Available()
+		}
+	}
+	if gained != deposited {
+		e.violate("money is not conserved: the accounts have gained %d, and %d was deposited", gained, deposited)
+	}
+}
+
+func (e *explorer) checkAccounts(w *world) {
+	for _, tx := range w.transactions {
+		if tx.isPartlyPosted() && tx.op.PostsElsewhere() {
+			e.violate("%s", move{"only some branches are posted", tx.body})
 		}
 	}
 	// Under allow and limit, each region keeps the limits by itself. The operator has accepted that their sum may not.
@@ -218,14 +248,9 @@ func (e *explorer) checkMoney(w *world) {
 			e.violate("%s keeps a hold: %s", id, Encode(a.Account))
 		case keepsLimits && a.Available() < 0 && !w.hasRepeatedLostPayment(), a.Reserved < 0:
 			e.violate("%s is overdrawn: %s", id, Encode(a.Account))
-		case kind == KindBuyer, kind == KindMerchant:
-			gained += a.Available() - e.opened(id).Available()
 		case kind == KindOrder:
 			e.checkOrder(a.Account, keepsLimits)
 		}
-	}
-	if gained != deposited {
-		e.violate("money is not conserved: the accounts have gained %d, and %d was deposited", gained, deposited)
 	}
 }
 

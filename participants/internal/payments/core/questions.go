@@ -3,7 +3,6 @@ package core
 import (
 	"encoding/json"
 	"fmt"
-	"strconv"
 	"strings"
 
 	"github.com/lockstep-tx/lockstep/coordinator/api/client"
@@ -27,33 +26,39 @@ type UnloggedRefunds struct {
 	Gids []string `json:"gids,omitempty"`
 }
 
+// Posted asks whether a branch is posted. Its text is also that of older releases, which may answer it.
+type Posted struct{ Gid, BranchID, Account string }
+
+func (q Posted) String() string { return postedPrefix + q.Gid + " " + q.BranchID + " " + q.Account }
+
+// ParsePosted reverses String. ok is false for any other key.
+func ParsePosted(key string) (_ Posted, ok bool) {
+	words := strings.SplitN(key, " ", 4)
+	if !strings.HasPrefix(key, postedPrefix) || len(words) < 4 {
+		return Posted{}, false
+	}
+	return Posted{Gid: words[1], BranchID: words[2], Account: words[3]}, true
+}
+
 // PostedQuestion names the payer's branch.
 func (e Event) PostedQuestion() string {
+	step := logStep
 	if e.Pay != nil {
-		return postedPrefix + e.Gid + " 2 " + e.Payer()
+		step = debitStep
 	}
-	return postedPrefix + e.Gid + " 1 " + e.Payer()
+	return Posted{e.Gid, branchID(step), e.Payer()}.String()
 }
 
 // postedQuestions names every branch of a transaction, in the order of its steps.
 func (e Event) postedQuestions() (questions []string) {
-	for i, account := range e.Accounts() {
-		questions = append(questions, postedPrefix+e.Gid+" "+strconv.Itoa(i+1)+" "+account)
+	for i, step := range e.Steps() {
+		questions = append(questions, Posted{e.Gid, branchID(i), step.Account}.String())
 	}
 	return questions
 }
 
-// LoggedQuestion names a refund's first branch. Its gid is in the slot of the account that logs it.
-func LoggedQuestion(gid string) string { return postedPrefix + gid + " 1 " + gid }
-
-// ParsePosted takes a question about a branch apart. ok is false for any other key.
-func ParsePosted(key string) (gid, branchID, account string, ok bool) {
-	words := strings.SplitN(key, " ", 4)
-	if !strings.HasPrefix(key, postedPrefix) || len(words) < 4 {
-		return "", "", "", false
-	}
-	return words[1], words[2], words[3], true
-}
+// LoggedQuestion names the branch that logs a refund. Its gid is in the slot of that account.
+func LoggedQuestion(gid string) string { return Posted{gid, branchID(logStep), gid}.String() }
 
 func unloggedQuestion(buyer, order string) string {
 	return unloggedPrefix + tagOf(buyer) + " " + tagOf(order) + " " + buyer

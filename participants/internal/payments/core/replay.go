@@ -120,9 +120,9 @@ func (r *Request) replayVerified(replies []*client.AccountValue) Action {
 	live := liveRegions(replies)
 	for _, reply := range replies {
 		if live[reply.GetRegion()] && !isYes(reply) {
-			_, _, account, _ := ParsePosted(reply.GetAccount())
+			question, _ := ParsePosted(reply.GetAccount())
 			cause := cmp.Or(WithoutAddresses(reply.GetError()), "it is missing")
-			return r.fail(notYet{InDoubtProblem("region %s has not posted transaction %s to %s (%s)", reply.GetRegion(), r.task.Gid, account, cause)})
+			return r.fail(notYet{InDoubtProblem("region %s has not posted transaction %s to %s (%s)", reply.GetRegion(), r.task.Gid, question.Account, cause)})
 		}
 	}
 	return r.succeed(nil)
