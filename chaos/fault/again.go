@@ -229,7 +229,7 @@ func (a *poisoned) Recover(ctx context.Context) error {
 	if a.at == 0 {
 		return nil
 	}
-	out, err := a.e.Deployment.Tool(ctx, "region", "unstop", "--context", a.reader.File, "--region", a.reader.Name, "--origin", a.of.Name, "--slot", fmt.Sprint(a.slot), "--why", "the message was not an event")
+	out, err := a.e.Deployment.Tool(ctx, "region", "unstop", "--context", a.reader.File, "--region", a.reader.Name, "--origin", a.of.Name, "--slot", fmt.Sprint(a.slot), "--reason", "the message was not an event")
 	if err != nil {
 		return fmt.Errorf("region unstop: %w: %s", err, out)
 	}

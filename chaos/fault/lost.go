@@ -59,7 +59,7 @@ func (a *lost) lose(ctx context.Context) error {
 
 // take has the region's slots taken by force; the tool is killed after each of its steps.
 func (a *lost) take(ctx context.Context) (err error) {
-	args := []string{"--from", a.lost().Name, "--to", a.heir().Name, "--fenced-by", "power", "--plan", "any", "--confirm-region", a.lost().Name, "--why", "the suite has killed it"}
+	args := []string{"--from", a.lost().Name, "--to", a.heir().Name, "--fenced-by", "power", "--plan", "any", "--confirm-region", a.lost().Name, "--reason", "the suite has killed it"}
 	a.kills, err = a.e.stepwise(ctx, a.heir(), 30*time.Second, "failover", append(args, a.atRisk...)...)
 	return err
 }
@@ -140,7 +140,7 @@ func (a *lost) Recover(ctx context.Context) error {
 		return err
 	}
 	var err error
-	a.home, err = a.e.stepwise(ctx, a.heir(), 90*time.Second, "failback", "--from", a.heir().Name, "--to", a.lost().Name, "--batch", "256", "--deadline", "30s", "--max-lag", "30s", "--why", "it is back")
+	a.home, err = a.e.stepwise(ctx, a.heir(), 90*time.Second, "failback", "--from", a.heir().Name, "--to", a.lost().Name, "--batch", "256", "--deadline", "30s", "--max-lag", "30s", "--reason", "it is back")
 	return err
 }
 

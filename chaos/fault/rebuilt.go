@@ -137,7 +137,7 @@ func (a *rebuilt) Recover(ctx context.Context) error {
 	if err := a.start(ctx); err != nil {
 		return err
 	}
-	if out, err := a.tool(ctx, 30*time.Second, "settle", "--from", a.name(), "--confirm-region", a.name(), "--why", "its disks are gone"); err != nil {
+	if out, err := a.tool(ctx, 30*time.Second, "settle", "--from", a.name(), "--confirm-region", a.name(), "--reason", "its disks are gone"); err != nil {
 		return fmt.Errorf("%w: %s", err, out)
 	}
 	if err := awaitRecovery(ctx, a.e.wait(60*time.Second), func() (int, error) { return a.forced(ctx) }); err != nil {
@@ -153,7 +153,7 @@ func (a *rebuilt) Recover(ctx context.Context) error {
 		return err
 	}
 	// This operator has compared the regions and accepted their differences. O5-erased runs the catch-up.
-	_, err := a.tool(ctx, 60*time.Second, "failback", "--from", a.heir().Name, "--to", a.name(), "--batch", "256", "--deadline", "30s", "--max-lag", "30s", "--waive", "catch-up", "--why", "it is rebuilt")
+	_, err := a.tool(ctx, 60*time.Second, "failback", "--from", a.heir().Name, "--to", a.name(), "--batch", "256", "--deadline", "30s", "--max-lag", "30s", "--waive", "catch-up", "--reason", "it is rebuilt")
 	return err
 }
 

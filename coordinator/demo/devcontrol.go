@@ -135,7 +135,7 @@ func (d *dev) lose(ctx context.Context, ask DevRequest) (_ string, err error) {
 	}
 	target := devRegions[1-slices.Index(devRegions, ask.Region)]
 	out, err := d.command(ctx, "region", "failover", "--from", ask.Region, "--to", target, "--at-risk", ask.AtRisk,
-		"--fenced-by", "power", "--plan", "any", "--why", "lockstep dev", "--confirm-region", ask.Region)
+		"--fenced-by", "power", "--plan", "any", "--reason", "lockstep dev", "--confirm-region", ask.Region)
 	return done + out, err
 }
 

@@ -94,7 +94,7 @@ func (d *demo) moveSlots(ctx context.Context) error {
 	before := d.load.made[to.name].Load() + d.load.made[from.name].Load()
 	d.watch.mark(from.name, "handover", "%d slots leave for %s", len(moving), to.name)
 	out, err := d.lockstep(ctx, "region", "handover", "--context", d.world.context, "--from", from.name, "--to", to.name, "--slots", strings.Join(list, ","),
-		"--pause", "200ms", "--max-lag", "30s", "--deadline", "20s", "--why", "lockstep demo")
+		"--pause", "200ms", "--max-lag", "30s", "--deadline", "20s", "--reason", "lockstep demo")
 	if err != nil {
 		return fmt.Errorf("%w\n%s", err, out)
 	}

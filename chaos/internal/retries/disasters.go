@@ -240,7 +240,7 @@ func (p *player) payBeyondTheBound(ctx context.Context, f Fault, buyer string) (
 }
 
 func (p *player) requireInLostWindow(ctx context.Context, region string, lostAt time.Time) error {
-	out, err := p.operate(ctx, nil, "region", "settle", "--from", region, "--why", "chaos", "--dry-run")
+	out, err := p.operate(ctx, nil, "region", "settle", "--from", region, "--reason", "chaos", "--dry-run")
 	if err != nil {
 		return err
 	}

@@ -62,7 +62,7 @@ func (c *contextFile) command(o *opened, a control.Action) string {
 			line = own("region handover --from %s --to %s --slots %s", a.From, a.To, a.Slots)
 		}
 	case control.Unstop:
-		line = own("region unstop --region %s --origin %s --slot %s --why REASON", a.Region, a.From, a.Slots)
+		line = own("region unstop --region %s --origin %s --slot %s --reason REASON", a.Region, a.From, a.Slots)
 	case control.ListInDoubt:
 		line = c.target(o, a.Region).command("tx", "list", "--in-doubt")
 	case control.ListStuck:

@@ -24,7 +24,7 @@ func (r reasonFlag) check() error {
 // auditedByCoordinator lists the audited commands that have no --who.
 var auditedByCoordinator = []string{"tx retry", "tx stop", "journal accept-loss", "import-dtm"}
 
-// addReasonFlags gives every audited command --reason. Where the flag was released under another name, it is an alias.
+// addReasonFlags gives every audited command --reason. Where the flag was released under another name, that stays an alias.
 func (e *env) addReasonFlags(parser *kong.Kong) error {
 	shared, err := kong.New(&e.audit, kong.NoDefaultHelp())
 	if err != nil {
@@ -40,8 +40,9 @@ func (e *env) addReasonFlags(parser *kong.Kong) error {
 		switch older := cmp.Or(flags["why"], flags["text"]); {
 		case flags["reason"] != nil:
 		case older != nil:
-			older.Aliases = append(older.Aliases, "reason")
-			older.Help += " Alias: --reason."
+			older.Aliases = append(older.Aliases, older.Name)
+			older.Help += " Alias: --" + older.Name + "."
+			older.Name = "reason"
 		case flags["who"] != nil || slices.Contains(auditedByCoordinator, command.Path()):
 			command.Flags = append(command.Flags, shared.Model.Flags...)
 		}

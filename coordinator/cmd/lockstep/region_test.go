@@ -183,7 +183,7 @@ func TestAStoppedSlotIsLetGoOnFromTheCommandLine(t *testing.T) {
 		asked += r.URL.RawQuery + " after " + fmt.Sprint(strings.Count(w.audit(), "unstop")) + " lines;"
 		fmt.Fprint(rw, `{"was_stopped": true}`)
 	})
-	if out := w.must("region", "status"); !strings.Contains(out, "next: lockstep region unstop --region west --origin east --slot 8 --why REASON --context "+w.file) || !strings.Contains(out, "slot-stopped.md") {
+	if out := w.must("region", "status"); !strings.Contains(out, "next: lockstep region unstop --region west --origin east --slot 8 --reason REASON --context "+w.file) || !strings.Contains(out, "slot-stopped.md") {
 		t.Error(out)
 	}
 	unstop := []string{"region", "unstop", "--region", "west", "--origin", "east", "--why", "T-1", "--who", "ann", "--slot"}

@@ -151,7 +151,7 @@ func (c *regionFailoverCmd) again(flags string) string {
 		}
 	}
 	if c.Why != control.NoReason {
-		out += " " + flagOf("why", c.Why)
+		out += " " + flagOf("reason", c.Why)
 	}
 	if c.Approve {
 		out += " --approve"

@@ -126,7 +126,7 @@ func (m *moveFlags) again(command, from, to string) string {
 	out := "lockstep region " + command
 	for _, f := range []struct{ name, value, usual string }{
 		{"from", from, ""}, {"to", to, ""}, {"slots", m.Slots, ""}, {"batch", strconv.Itoa(m.Batch), "32"}, {"deadline", m.Deadline.String(), "10s"}, {"pause", m.Pause.String(), "1s"},
-		{"max-lag", m.MaxLag.String(), "5s"}, {"waive", strings.Join(m.Waive, ","), ""}, {"accounts-wait", m.AccountsWait.String(), "0s"}, {"why", m.Why, control.NoReason}, {"who", m.Who, ""},
+		{"max-lag", m.MaxLag.String(), "5s"}, {"waive", strings.Join(m.Waive, ","), ""}, {"accounts-wait", m.AccountsWait.String(), "0s"}, {"reason", m.Why, control.NoReason}, {"who", m.Who, ""},
 	} {
 		if f.value != f.usual {
 			out += " " + flagOf(f.name, f.value)

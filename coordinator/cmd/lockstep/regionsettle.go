@@ -57,5 +57,5 @@ func (c *regionSettleCmd) run(e *env, o *opened) error {
 
 // again is the command with another flag for the consent.
 func (c *regionSettleCmd) again(flags string) string {
-	return "lockstep region abandon --from " + c.From + " " + flags + " " + flagOf("why", c.Why) + whoFlag(c.Who) + " " + c.here()
+	return "lockstep region abandon --from " + c.From + " " + flags + " " + flagOf("reason", c.Why) + whoFlag(c.Who) + " " + c.here()
 }

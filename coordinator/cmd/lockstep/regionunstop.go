@@ -25,7 +25,7 @@ func (c *regionUnstopCmd) run(e *env, o *opened) error {
 		return err
 	case c.DryRun:
 		fmt.Fprintf(e.out, "would resume: %s; nothing was written\n", result.Description)
-		next(e.out, fmt.Sprintf("lockstep region unstop --region %s --origin %s --slot %d %s%s %s", c.Region, c.Origin, c.Slot, flagOf("why", c.Why), whoFlag(c.Who), c.here()))
+		next(e.out, fmt.Sprintf("lockstep region unstop --region %s --origin %s --slot %d %s%s %s", c.Region, c.Origin, c.Slot, flagOf("reason", c.Why), whoFlag(c.Who), c.here()))
 		return nil
 	case !result.WasStopped:
 		fmt.Fprintln(e.out, "replication had already resumed")

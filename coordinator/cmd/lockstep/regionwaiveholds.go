@@ -25,7 +25,7 @@ func (c *regionWaiveHoldsCmd) run(e *env, o *opened) error {
 	outcome, command := "may now spend without unreported holds", "verify"
 	if c.DryRun {
 		outcome = "would spend without unreported holds; nothing was written"
-		command = fmt.Sprintf("waive-holds --from %[1]s --confirm-region %[1]s %s%s", c.From, flagOf("why", c.Why), whoFlag(c.Who))
+		command = fmt.Sprintf("waive-holds --from %[1]s --confirm-region %[1]s %s%s", c.From, flagOf("reason", c.Why), whoFlag(c.Who))
 	}
 	_, err = fmt.Fprintf(e.out, "the accounts of %d slots of %s %s\n", result.Slots, c.From, outcome)
 	next(e.out, "lockstep region "+command+" "+c.here())
