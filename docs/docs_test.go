@@ -169,7 +169,7 @@ func TestSampleConfigurationHoldsTheDefaults(t *testing.T) {
 
 var testName = regexp.MustCompile("`((?:Test|Fuzz)[A-Za-z0-9_]+)`")
 
-// TestGuaranteesNameTestsThatExist: every test that docs/guarantees.md, docs/testing.md and docs/reference/dtm.md name is in the code, and
+// TestGuaranteesNameTestsThatExist: every test that docs/reference/guarantees.md, docs/testing.md and docs/reference/dtm.md name is in the code, and
 // every guarantee names one or says that it is not built.
 func TestGuaranteesNameTestsThatExist(t *testing.T) {
 	out, err := exec.Command("git", "-C", root, "grep", "-hoE", "^func (Test|Fuzz)[A-Za-z0-9_]+", "--", "*_test.go").Output()
@@ -180,7 +180,7 @@ func TestGuaranteesNameTestsThatExist(t *testing.T) {
 	for _, l := range strings.Fields(string(out)) {
 		exist[l] = true
 	}
-	page := read(t, "guarantees.md")
+	page := read(t, "reference/guarantees.md")
 	for _, p := range []string{page, read(t, "testing.md"), read(t, "reference/testing.md"), read(t, "reference/dtm.md")} {
 		for _, m := range testName.FindAllStringSubmatch(p, -1) {
 			if !exist[m[1]] {

@@ -12,7 +12,7 @@ func TestEachLongTestExistsOnceAndBacksNoGuarantee(t *testing.T) {
 	if err != nil {
 		t.Fatalf("list the tests: %v", err)
 	}
-	guarantees := read(t, "guarantees.md")
+	guarantees := read(t, "reference/guarantees.md")
 	for line := range strings.Lines(read(t, "../deploy/dev/long-tests.txt")) {
 		name, _, _ := strings.Cut(strings.TrimSpace(line), "/")
 		if name == "" || name[0] == '#' {
@@ -22,7 +22,7 @@ func TestEachLongTestExistsOnceAndBacksNoGuarantee(t *testing.T) {
 			t.Errorf("%d tests are named %s", n, name)
 		}
 		if strings.Contains(guarantees, "`"+name+"`") {
-			t.Errorf("guarantees.md names %s, so make test must run it", name)
+			t.Errorf("reference/guarantees.md names %s, so make test must run it", name)
 		}
 	}
 }

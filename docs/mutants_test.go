@@ -10,13 +10,13 @@ import (
 	"testing"
 )
 
-// moneyRow matches a row of the table in guarantees.md. Its last cells are the tests and their mutant.
+// moneyRow matches a row of the table in reference/guarantees.md. Its last cells are the tests and their mutant.
 var moneyRow = regexp.MustCompile("(?m)^\\| G\\d+ \\|.*\\| (.*) \\| `([a-z-]+)` \\|$")
 
 // testsByMutant also checks that each test is in the payment service or the replicated SDK, and returns its directory.
 func testsByMutant(t *testing.T) (tests map[string][]string, directories map[string]string) {
 	tests, directories = map[string][]string{}, map[string]string{}
-	for _, row := range moneyRow.FindAllStringSubmatch(read(t, "guarantees.md"), -1) {
+	for _, row := range moneyRow.FindAllStringSubmatch(read(t, "reference/guarantees.md"), -1) {
 		for _, name := range testName.FindAllStringSubmatch(row[1], -1) {
 			file, err := exec.CommandContext(t.Context(), "git", "-C", root, "grep", "-l", "^func "+name[1]+"(", "--", "participants/internal/payments", "participants/replicated").Output()
 			if err != nil {
@@ -42,7 +42,7 @@ func TestEachMutantOfThePaymentServiceBacksAGuarantee(t *testing.T) {
 	}
 	for _, declared := range regexp.MustCompile(`= "([a-z-]+)"`).FindAllStringSubmatch(own, -1) {
 		if len(tests[declared[1]]) == 0 {
-			t.Errorf("guarantees.md names no test for the mutant %s", declared[1])
+			t.Errorf("reference/guarantees.md names no test for the mutant %s", declared[1])
 		}
 	}
 }

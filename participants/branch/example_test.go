@@ -23,10 +23,11 @@ func change(stmt string) branch.Op[Reserve] {
 		if err != nil {
 			return err
 		}
-		if n, err := res.RowsAffected(); err != nil || n == 0 {
+		n, err := res.RowsAffected()
+		if err == nil && n == 0 {
 			return fmt.Errorf("%w: not enough of %s", barrier.ErrRefused, r.Item)
 		}
-		return nil
+		return err
 	}
 }
 

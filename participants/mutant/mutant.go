@@ -32,7 +32,7 @@ const (
 	AckBeforeFsync = "ack-before-fsync"
 )
 
-// The mutants of the payment service. docs/guarantees.md names a test that catches each.
+// The mutants of the payment service. docs/reference/guarantees.md names a test that catches each.
 const (
 	// RegionalRetry gives an operation's later attempts regional durability.
 	RegionalRetry = "regional-retry"

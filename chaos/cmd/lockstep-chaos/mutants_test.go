@@ -21,7 +21,7 @@ func TestEveryMutantAndEveryCheckerIsTried(t *testing.T) {
 		return string(raw)
 	}
 	tests, page := read("suite_test.go"), read(root, "docs", "reference", "chaos-mutants.md")
-	paymentTests, guarantees := read("payments_test.go"), read(root, "docs", "guarantees.md")
+	paymentTests, guarantees := read("payments_test.go"), read(root, "docs", "reference", "guarantees.md")
 	named := 0
 	for _, of := range []string{"coordinator", "participants"} {
 		for _, m := range regexp.MustCompile(`(?m)^\t[A-Z]\w+ += "([a-z-]+)"$`).FindAllStringSubmatch(read(root, of, "mutant", "mutant.go"), -1) {
