@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// This file is a model of two regions, east and west, as the payment service sees them. It follows ADR 9 and docs/failover.md.
+// This file is a model of two regions, east and west, as the payment service sees them. It follows ADR 9 and docs/manual-failover.md.
 // The accounts change only through the real branches. Requests are decided only by the real Step.
 //
 // It leaves out what the coordinator's own simulator covers. A transaction's tries run together, and so do a request's reads.

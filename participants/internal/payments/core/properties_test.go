@@ -129,7 +129,7 @@ func (e *explorer) checkAtRest(w *world) {
 }
 
 // needsAnOperator reports whether a region has lost its disks in one of the ways that a repeat cannot repair.
-// docs/guarantees.md lists them. Even then, no request may count twice.
+// docs/regional-durability.md lists them. Even then, no request may count twice.
 func (w *world) needsAnOperator() bool {
 	return w.disksLost && slices.ContainsFunc(w.transactions, func(tx transaction) bool {
 		switch {
