@@ -116,6 +116,12 @@ func dropUnstable(value any) {
 			delete(value, "currency")
 		}
 		delete(value, "merchant_name")
+		delete(value, "refundable")
+		if isEntry := value["net"] != nil; isEntry {
+			for _, added := range []string{"rate", "channel_no", "channel_reference", "fee_version"} {
+				delete(value, added)
+			}
+		}
 		_, isNotification := value["event"]
 		for name, field := range value {
 			if name == "title" || name == "detail" || isNotification && name != "event" {
