@@ -74,6 +74,12 @@ func family(path string) string {
 	return ""
 }
 
+// sharesAccessCode permits the payment service, but not the SDK, to identify callers as the coordinator does.
+func sharesAccessCode(path, dependency string) bool {
+	isService := within(path, "participants/internal/payments") || path == "participants/cmd/lockstep-participants" || path == "participants/internal/cmd/fill-payments"
+	return isService && (dependency == "coordinator/auth" || dependency == "coordinator/internal/dial")
+}
+
 func TestImportRules(t *testing.T) {
 	all := listed(t)
 	if len(all) < 30 {
@@ -123,12 +129,12 @@ func TestImportRules(t *testing.T) {
 			for _, d := range slices.Concat(p.Imports, p.TestImports, p.XTestImports) {
 				// Tests make the client's answers, which are apipb's.
 				forTests := d == module+"coordinator/api/apipb" && !slices.Contains(p.Imports, d)
-				if rest := strings.TrimPrefix(d, module); within(rest, "coordinator") && rest != "coordinator/api/client" && !forTests {
+				if rest := strings.TrimPrefix(d, module); within(rest, "coordinator") && rest != "coordinator/api/client" && !forTests && !sharesAccessCode(path, rest) {
 					t.Errorf("%s imports %s: participants know the client alone", path, d)
 				}
 			}
 			for _, d := range ours(p) {
-				if within(d, "coordinator") && d != "coordinator/api/client" && d != "coordinator/api/apipb" {
+				if within(d, "coordinator") && d != "coordinator/api/client" && d != "coordinator/api/apipb" && !sharesAccessCode(path, d) {
 					t.Errorf("%s needs %s: participants know the client alone", path, d)
 				}
 			}

@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// This file matches callers against lists of names. Participants share it with the coordinator.
+// This file matches callers against lists of names. The payment service grants its rights by them.
 
 // Names lists callers. An entry is a certificate's CommonName, DNS name or URI, a token's name, or "OU=" and a unit or a token's role.
 type Names []string

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net/http"
+	"net/url"
 	"slices"
 	"strings"
 	"sync"
@@ -16,7 +17,6 @@ import (
 
 	"golang.org/x/time/rate"
 
-	"github.com/lockstep-tx/lockstep/coordinator/auth"
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/internal/keyfiles"
 )
@@ -36,7 +36,7 @@ type GuardOptions struct {
 	Monitors []string
 	// Admit lets callers other than Clients and Coordinators use parts of the service's own HTTP API. It is optional.
 	// cert is the caller's verified certificate, or nil. It returns the request to serve, or why that is refused.
-	// It must refuse the routes that it does not know. auth.ErrNoName and auth.ErrBadToken are answered with 401, other errors with 403.
+	// It must refuse the routes that it does not know. ErrUnknownCaller is answered with 401, other errors with 403.
 	Admit func(r *http.Request, cert *x509.Certificate) (*http.Request, error)
 	// AuthenticateTries limits tries to Clients and Coordinators. By default any caller may send a try without an epoch.
 	AuthenticateTries bool
@@ -65,8 +65,10 @@ func NewGuard(o GuardOptions) (*Guard, error) {
 	if o.Cert == "" || o.Key == "" || o.CA == "" || len(o.Coordinators) == 0 {
 		return nil, errors.New("guard: Cert, Key, CA and Coordinators are required")
 	}
-	if err := auth.Names(slices.Concat(o.Coordinators, o.Clients)).Check(); err != nil {
-		return nil, fmt.Errorf("guard: %w", err)
+	for _, name := range slices.Concat(o.Coordinators, o.Clients) {
+		if strings.TrimPrefix(name, "OU=") == "" || name != strings.TrimSpace(name) || strings.HasPrefix(name, "CN=") {
+			return nil, fmt.Errorf("guard: invalid name %q: write a CommonName without CN=, a DNS name, a URI or OU=UNIT, without surrounding spaces", name)
+		}
 	}
 	o.Coordinators, o.Clients, o.Log = slices.Clone(o.Coordinators), slices.Clone(o.Clients), cmp.Or(o.Log, slog.Default())
 	pair, pairErr := keyfiles.Pair(o.Cert, o.Key, o.Log)
@@ -133,7 +135,15 @@ func isUnprivileged(unit string) bool {
 	return strings.EqualFold(unit, "viewer") || strings.EqualFold(unit, "application")
 }
 
-func matches(cert *x509.Certificate, names auth.Names) bool { return names.HasCertificate(cert) }
+func matches(cert *x509.Certificate, names []string) bool {
+	return slices.ContainsFunc(names, func(name string) bool {
+		if unit, ok := strings.CutPrefix(name, "OU="); ok {
+			return slices.Contains(cert.Subject.OrganizationalUnit, unit)
+		}
+		return cert.Subject.CommonName == name || slices.Contains(cert.DNSNames, name) ||
+			slices.ContainsFunc(cert.URIs, func(u *url.URL) bool { return u.String() == name })
+	})
+}
 
 // callAudience returns who may make a branch call. atTry reports whether it is addressed to a try.
 func (g *Guard) callAudience(atTry bool, transType, op string, header func(string) []string) audience {

@@ -13,7 +13,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lockstep-tx/lockstep/coordinator/auth"
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/branch/batchpb"
 	"github.com/lockstep-tx/lockstep/region/protocol"
@@ -58,6 +57,9 @@ func (g *Guard) Server(addr string, handler http.Handler, apiPaths ...string) *h
 	}
 }
 
+// ErrUnknownCaller is what GuardOptions.Admit returns for missing or wrong credentials.
+var ErrUnknownCaller = errors.New("unknown caller")
+
 // admitOther lets GuardOptions.Admit overrule the refusal of a client.
 func (g *Guard) admitOther(r *http.Request, refusal error) (*http.Request, error) {
 	if refusal == nil || g.options.Admit == nil {
@@ -68,7 +70,7 @@ func (g *Guard) admitOther(r *http.Request, refusal error) (*http.Request, error
 		verified = r.TLS.PeerCertificates[0]
 	}
 	switch admitted, err := g.options.Admit(r, verified); {
-	case errors.Is(err, auth.ErrNoName): // The refusal says what is wrong with the certificate.
+	case errors.Is(err, ErrUnknownCaller) && r.Header.Get("Authorization") == "": // The refusal says what is wrong with the certificate.
 		return r, refusal
 	case err != nil:
 		return r, err
@@ -80,7 +82,7 @@ func (g *Guard) admitOther(r *http.Request, refusal error) (*http.Request, error
 func (g *Guard) reject(w http.ResponseWriter, r *http.Request, cause error) {
 	g.logRejection(r.Method+" "+r.URL.Path, r.RemoteAddr, cause)
 	status := http.StatusForbidden
-	if errors.Is(cause, errUnauthenticated) || errors.Is(cause, auth.ErrBadToken) {
+	if errors.Is(cause, errUnauthenticated) || errors.Is(cause, ErrUnknownCaller) {
 		status = http.StatusUnauthorized
 	}
 	http.Error(w, cause.Error(), status)

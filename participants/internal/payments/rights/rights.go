@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/lockstep-tx/lockstep/coordinator/auth"
+	"github.com/lockstep-tx/lockstep/participants/branch"
 )
 
 // Right is a kind of work. No right includes another.
@@ -55,7 +56,7 @@ func (p *Policy) Admit(r *http.Request, cert *x509.Certificate) (*http.Request, 
 	}
 	id, err := p.callers.Identify(caller)
 	if err != nil {
-		return nil, err
+		return nil, fmt.Errorf("%w: %w", branch.ErrUnknownCaller, err)
 	}
 	holds := func(right Right) bool {
 		if id.How == "token" {
