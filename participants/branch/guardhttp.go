@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/x509"
 	"errors"
+	"io"
 	"log/slog"
 	"net"
 	"net/http"
@@ -50,6 +51,9 @@ func (g *Guard) Server(addr string, handler http.Handler, apiPaths ...string) *h
 				handler.ServeHTTP(statusOnly{w}, r)
 			case route == "GET /metrics" && r.Header.Get(batchpb.CallHeader) == "" && g.isMonitor(r.TLS):
 				handler.ServeHTTP(w, r)
+			case need == clientsToo && r.ProtoMajor == 2:
+				g.skipBody(w, r)
+				g.reject(w, r, err)
 			default:
 				g.reject(w, r, err)
 			}
@@ -76,6 +80,18 @@ func (g *Guard) admitOther(r *http.Request, refusal error) (*http.Request, error
 		return r, err
 	default:
 		return admitted, nil
+	}
+}
+
+// skipBody reads a small body. HTTP/2 resets a stream whose request is still being sent, and curl then drops the refusal's text.
+func (g *Guard) skipBody(w http.ResponseWriter, r *http.Request) {
+	const maxBytes = 256 << 10
+	err := http.NewResponseController(w).SetReadDeadline(time.Now().Add(time.Second))
+	if err == nil {
+		_, err = io.Copy(io.Discard, io.LimitReader(r.Body, maxBytes))
+	}
+	if err != nil {
+		g.options.Log.Debug("could not read the body of a refused request", "err", err)
 	}
 }
 
