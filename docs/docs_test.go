@@ -204,6 +204,8 @@ var (
 	helpFlag    = regexp.MustCompile(`(?m)^ +(?:-[a-z], +)?--(?:\[no-\])?([a-z][a-z-]*)`)
 )
 
+var helpAlias = regexp.MustCompile(`Alias:\s+--([a-z-]+)`)
+
 // flagsOf asks a program for its commands and their flags, as its kong model has them: the key is "lockstep tx list".
 func flagsOf(t *testing.T, name string) map[string]map[string]bool {
 	t.Helper()
@@ -223,7 +225,8 @@ func flagsOf(t *testing.T, name string) map[string]map[string]bool {
 	all := map[string]map[string]bool{}
 	for _, m := range commandLine.FindAllStringSubmatch(commands, -1) {
 		flags := map[string]bool{"help": true}
-		for _, f := range helpFlag.FindAllStringSubmatch(help(strings.Fields(m[1])...), -1) {
+		text := help(strings.Fields(m[1])...)
+		for _, f := range append(helpFlag.FindAllStringSubmatch(text, -1), helpAlias.FindAllStringSubmatch(text, -1)...) {
 			flags[f[1]] = true
 		}
 		all[name+" "+m[1]] = flags

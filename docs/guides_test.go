@@ -143,5 +143,5 @@ func TestTheChannelGuideRunsAsWritten(t *testing.T) {
 	if left := time.Until(time.Now().Add(8 * time.Hour).Truncate(24 * time.Hour).Add(16 * time.Hour)); left < 2*time.Minute {
 		time.Sleep(left)
 	}
-	wantInOrder(t, runGuide(t, "channels.md"), `"state":"challenged"`, `"rule":"abroad"`, `"state":"refunded"`, `"buyer alice":5000`, `"card":\{"matched":3,"resolved":0,"cases":0`, `"wechat":\{"matched":1,"resolved":0,"cases":0`, `"payouts":\{"CNY":53161\}`)
+	wantInOrder(t, runGuide(t, "channels.md"), `"state":"challenged"`, `"rule":"abroad"`, `"state":"refunded"`, `"buyer alice":5000`, `"card":\{"at":"[^"]+","matched":3,"resolved":0,"cases":0`, `"wechat":\{"at":"[^"]+","matched":1,"resolved":0,"cases":0`, `"payouts":\{"CNY":53161\}`)
 }

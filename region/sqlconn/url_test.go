@@ -1,3 +1,5 @@
+//go:build !lockstep_no_mysql && !lockstep_no_postgres
+
 package sqlconn
 
 import (

@@ -24,7 +24,7 @@ func (r reasonFlag) check() error {
 // auditedByCoordinator lists the audited commands that have no --who.
 var auditedByCoordinator = []string{"tx retry", "tx stop", "journal accept-loss", "import-dtm"}
 
-// addReasonFlags gives every audited command --reason. Where the flag was released under another name, that stays an alias.
+// addReasonFlags gives every audited command --reason. Where the flag was released under another name, both names work.
 func (e *env) addReasonFlags(parser *kong.Kong) error {
 	shared, err := kong.New(&e.audit, kong.NoDefaultHelp())
 	if err != nil {
@@ -39,6 +39,9 @@ func (e *env) addReasonFlags(parser *kong.Kong) error {
 		}
 		switch older := cmp.Or(flags["why"], flags["text"]); {
 		case flags["reason"] != nil:
+		case older != nil && older.Required: // Its released name stays in the usage line.
+			older.Aliases = append(older.Aliases, "reason")
+			older.Help += " Alias: --reason."
 		case older != nil:
 			older.Aliases = append(older.Aliases, older.Name)
 			older.Help += " Alias: --" + older.Name + "."

@@ -235,7 +235,7 @@ func TestAPausedOperationIsSeen(t *testing.T) {
 		if out, code := w.command("region", word, "--slots", "3"); code != exitUsage || !strings.Contains(out, "unknown flag --slots") {
 			t.Errorf("%s: %d %s", word, code, out)
 		}
-		if out := w.must("region", word, "--dry-run", "--why", "T-1"); !strings.Contains(out, "nothing was written\nnext: lockstep region "+word+" --why T-1 --context "+w.file+"\n") {
+		if out := w.must("region", word, "--dry-run", "--why", "T-1"); !strings.Contains(out, "nothing was written\nnext: lockstep region "+word+" --reason T-1 --context "+w.file+"\n") {
 			t.Errorf("%s: %s", word, out)
 		}
 	}

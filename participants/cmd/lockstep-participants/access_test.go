@@ -143,7 +143,7 @@ func testGuard(t *testing.T, ca *testca.Identity) *branch.Guard {
 var requiredLevels = map[int]string{
 	levelAnonymous: "GET:/healthz",
 	levelClient: `/v1/ POST:/v1/ GET:/v1/openapi.json POST:/v1/payments GET:/v1/payments GET:/v1/payments/{id} POST:/v1/payments/{id}/refunds GET:/v1/payments/{id}/refunds
-		POST:/v1/payments/{id}/ask POST:/v1/reversals POST:/v1/orders GET:/v1/orders/{id} POST:/v1/orders/{id}/cancel
+		POST:/v1/payments/{id}/ask POST:/v1/reversals POST:/v1/transfers POST:/v1/orders GET:/v1/orders/{id} POST:/v1/orders/{id}/cancel
 		POST:/accounts POST:/accounts/state POST:/accounts/status POST:/accounts/deposits POST:/accounts/withdrawals POST:/accounts/replays GET:/state GET:/balances GET:/merchants/{id}/days`,
 	levelCoordinator: `/ /query-prepared /buyer/query-prepared /merchant/query-prepared POST:` + branch.BatchPath + ` POST:/lockstep/read POST:/lockstep/replay
 		GET:/lockstep/probe GET:/lockstep/state GET:/lockstep/released GET:/lockstep/holds GET:/lockstep/check GET:/lockstep/cleaned GET:/lockstep/unposted

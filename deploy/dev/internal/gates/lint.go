@@ -16,7 +16,7 @@ import (
 )
 
 // tagSets are the build configurations to lint. A file is linted in the first one that includes it.
-var tagSets = []string{"servers", "", "servers,chaos", "servers,race", "servers,infra", "no_k8s", "vendors"}
+var tagSets = []string{"servers", "", "servers,chaos", "servers,race", "servers,infra", "no_k8s", "vendors", "lockstep_no_mysql,lockstep_no_postgres,lockstep_no_sqlite"}
 
 // withoutLinter lists source languages that have no check yet. Adding such a file fails until its language gets one.
 var withoutLinter = []string{".c", ".cc", ".cjs", ".cpp", ".cs", ".jsx", ".kt", ".mjs", ".php", ".rb", ".rs", ".tsx", ".vue"}

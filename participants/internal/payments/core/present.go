@@ -20,10 +20,10 @@ func (a Account) asPayment(o *outcome) *payment.Payment {
 	if o.LostGid != "" && o.State == payment.Processing && a.reversal() != nil && !a.Pending.Any(IsPay) {
 		p.State, p.Reason = payment.Refused, string(errReversed)
 	}
-	if p.State == payment.Paid && a.IsReversed() {
+	p.Refunded = p.Amount - a.Refundable(Event{Operation: o.Operation, Gid: p.Gid})
+	if p.State == payment.Paid && a.reversal() != nil && (p.Refunded >= p.Amount || a.awaitsReversalRefund()) {
 		p.Reason = string(errReversed)
 	}
-	p.Refunded = p.Amount - a.Refundable(Event{Operation: o.Operation, Gid: p.Gid})
 	return p
 }
 

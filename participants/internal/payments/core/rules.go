@@ -149,11 +149,6 @@ func (a Account) hasUsedNumber(number string) bool {
 	return made.decided() || made.LostGid == "" && made.Refund.Amount != a.Refundable(charge)
 }
 
-// IsReversed reports whether a reversal has returned the order's payment, or is about to.
-func (a Account) IsReversed() bool {
-	return a.reversal() != nil && a.Charge().Pay != nil && (a.Refundable(a.Charge()) <= 0 || a.awaitsReversalRefund())
-}
-
 // awaitsReversalRefund reports whether the order is reversed, and no refund with the reversal's number is decided.
 // If that refund was refused, for example by a closed buyer, only ordinary refunds can return the money.
 func (a Account) awaitsReversalRefund() bool {
