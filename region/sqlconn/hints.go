@@ -27,13 +27,6 @@ type (
 // in memory, and have only text, bytes, integers and booleans.
 func Joined(ctx context.Context) context.Context { return context.WithValue(ctx, joinedKey{}, true) }
 
-// readAhead has the queries that were announced and not yet made. It belongs to one goroutine at a time.
-type readAhead struct {
-	announcing bool
-	tx         *pipelinedTx
-	queries    []*statement
-}
-
 // ReadAhead announces the Joined queries that are about to be made in a PostgreSQL transaction that began with Queued.
 //
 // announce makes them with the context that it gets, by QueryContext or ExecContext. They are then only queued, and return no rows. A query with the returned

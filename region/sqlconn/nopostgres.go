@@ -9,8 +9,7 @@ import (
 
 type (
 	postgresConfig struct{}
-	pipelinedTx    struct{}
-	statement      struct{}
+	readAhead      struct{ announcing bool }
 )
 
 // PostgresError matches no error in a build without the driver.

@@ -16,6 +16,13 @@ import (
 
 // This file lets several queries of a pipelined transaction share an exchange.
 
+// readAhead has the queries that were announced and not yet made. It belongs to one goroutine at a time.
+type readAhead struct {
+	announcing bool
+	tx         *pipelinedTx
+	queries    []*statement
+}
+
 // query returns nil and no error if the queue is sent, and the driver must make the query.
 func (t *pipelinedTx) query(ctx context.Context, s *statement) (*bufferedRows, error) {
 	if ctx.Value(joinedKey{}) == nil {
