@@ -159,7 +159,7 @@ func TestAReversalDoesNotRefuseALaterAttemptOfARefundedPayment(t *testing.T) {
 	f := withOnlyTheRefund(t)
 	f.want(reverse, reversal("1", "v"), 200, "")
 	f.onFirstAttempts(timeOut)
-	f.want(pay, order("1", "ann", 300), 200, `"state":"paid"`)
+	f.want(pay, order("1", "ann", 300), 409, "/problems/reversed") // The attempt is posted, but the merchant must not ship.
 	f.inject = nil
 	f.want(reverse, reversal("1", "v"), 200, `"amount":200`)
 	f.counted(300, 300, 9)
