@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/x509"
 	"errors"
+	"io"
 	"log/slog"
 	"net"
 	"net/http"
@@ -13,7 +14,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lockstep-tx/lockstep/coordinator/auth"
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/branch/batchpb"
 	"github.com/lockstep-tx/lockstep/region/protocol"
@@ -51,12 +51,18 @@ func (g *Guard) Server(addr string, handler http.Handler, apiPaths ...string) *h
 				handler.ServeHTTP(statusOnly{w}, r)
 			case route == "GET /metrics" && r.Header.Get(batchpb.CallHeader) == "" && g.isMonitor(r.TLS):
 				handler.ServeHTTP(w, r)
+			case need == clientsToo && r.ProtoMajor == 2:
+				g.skipBody(w, r)
+				g.reject(w, r, err)
 			default:
 				g.reject(w, r, err)
 			}
 		}),
 	}
 }
+
+// ErrUnknownCaller is what GuardOptions.Admit returns for missing or wrong credentials.
+var ErrUnknownCaller = errors.New("unknown caller")
 
 // admitOther lets GuardOptions.Admit overrule the refusal of a client.
 func (g *Guard) admitOther(r *http.Request, refusal error) (*http.Request, error) {
@@ -68,7 +74,7 @@ func (g *Guard) admitOther(r *http.Request, refusal error) (*http.Request, error
 		verified = r.TLS.PeerCertificates[0]
 	}
 	switch admitted, err := g.options.Admit(r, verified); {
-	case errors.Is(err, auth.ErrNoName): // The refusal says what is wrong with the certificate.
+	case errors.Is(err, ErrUnknownCaller) && r.Header.Get("Authorization") == "": // The refusal says what is wrong with the certificate.
 		return r, refusal
 	case err != nil:
 		return r, err
@@ -77,10 +83,22 @@ func (g *Guard) admitOther(r *http.Request, refusal error) (*http.Request, error
 	}
 }
 
+// skipBody reads a small body. HTTP/2 resets a stream whose request is still being sent, and curl then drops the refusal's text.
+func (g *Guard) skipBody(w http.ResponseWriter, r *http.Request) {
+	const maxBytes = 256 << 10
+	err := http.NewResponseController(w).SetReadDeadline(time.Now().Add(time.Second))
+	if err == nil {
+		_, err = io.Copy(io.Discard, io.LimitReader(r.Body, maxBytes))
+	}
+	if err != nil {
+		g.options.Log.Debug("could not read the body of a refused request", "err", err)
+	}
+}
+
 func (g *Guard) reject(w http.ResponseWriter, r *http.Request, cause error) {
 	g.logRejection(r.Method+" "+r.URL.Path, r.RemoteAddr, cause)
 	status := http.StatusForbidden
-	if errors.Is(cause, errUnauthenticated) || errors.Is(cause, auth.ErrBadToken) {
+	if errors.Is(cause, errUnauthenticated) || errors.Is(cause, ErrUnknownCaller) {
 		status = http.StatusUnauthorized
 	}
 	http.Error(w, cause.Error(), status)

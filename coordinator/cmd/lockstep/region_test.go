@@ -183,7 +183,7 @@ func TestAStoppedSlotIsLetGoOnFromTheCommandLine(t *testing.T) {
 		asked += r.URL.RawQuery + " after " + fmt.Sprint(strings.Count(w.audit(), "unstop")) + " lines;"
 		fmt.Fprint(rw, `{"was_stopped": true}`)
 	})
-	if out := w.must("region", "status"); !strings.Contains(out, "next: lockstep region unstop --region west --origin east --slot 8 --why REASON --context "+w.file) || !strings.Contains(out, "slot-stopped.md") {
+	if out := w.must("region", "status"); !strings.Contains(out, "next: lockstep region unstop --region west --origin east --slot 8 --reason REASON --context "+w.file) || !strings.Contains(out, "slot-stopped.md") {
 		t.Error(out)
 	}
 	unstop := []string{"region", "unstop", "--region", "west", "--origin", "east", "--why", "T-1", "--who", "ann", "--slot"}
@@ -235,7 +235,7 @@ func TestAPausedOperationIsSeen(t *testing.T) {
 		if out, code := w.command("region", word, "--slots", "3"); code != exitUsage || !strings.Contains(out, "unknown flag --slots") {
 			t.Errorf("%s: %d %s", word, code, out)
 		}
-		if out := w.must("region", word, "--dry-run", "--why", "T-1"); !strings.Contains(out, "nothing was written\nnext: lockstep region "+word+" --why T-1 --context "+w.file+"\n") {
+		if out := w.must("region", word, "--dry-run", "--why", "T-1"); !strings.Contains(out, "nothing was written\nnext: lockstep region "+word+" --reason T-1 --context "+w.file+"\n") {
 			t.Errorf("%s: %s", word, out)
 		}
 	}
