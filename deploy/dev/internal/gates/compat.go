@@ -9,7 +9,6 @@ import (
 	"os/exec"
 	"path"
 	"path/filepath"
-	"slices"
 	"strings"
 )
 
@@ -96,32 +95,18 @@ func writeAPI(ctx context.Context, dir, file string) error {
 	return err
 }
 
-// apiChanges lists the incompatible changes to importable packages in a file of writeAPI. apidiff exits 0 even when it finds some.
+// apiChanges lists the incompatible changes to importable packages in a file of writeAPI.
 func apiChanges(ctx context.Context, base baseline, file string) ([]string, error) {
-	module, err := modulePath(ctx, base.source())
+	root, err := output(ctx, ".", "go", "list", "-m", "-f", "{{.Dir}}")
 	if err != nil {
 		return nil, err
 	}
-	report, err := apidiff.run(ctx, base.source(), "-m", "-incompatible", base.api(), file)
-	if err != nil || report == "" {
-		return nil, err
-	}
-	// apidiff leaves out internal packages but not main packages, which cannot be imported either.
-	mains, err := output(ctx, base.source(), "go", "list", "-find", "-f", `{{if eq .Name "main"}}{{.ImportPath}}{{end}}`, "./...")
-	if err != nil {
-		return nil, err
-	}
+	report, err := output(ctx, filepath.Join(strings.TrimSpace(root), "deploy/dev/internal/gates/apichanges"), "go", "run", ".", base.api(), file)
 	var changes []string
 	for _, line := range lines(report) {
-		change := strings.TrimPrefix(line, "- ")
-		inMain := slices.ContainsFunc(lines(mains), func(pkg string) bool {
-			return change == "package "+pkg+": removed" || strings.HasPrefix(strings.TrimLeft(change, "(*"), "."+strings.TrimPrefix(pkg, module)+".")
-		})
-		if !inMain {
-			changes = append(changes, "Go API: "+change)
-		}
+		changes = append(changes, "Go API: "+strings.TrimPrefix(line, "- "))
 	}
-	return changes, nil
+	return changes, err
 }
 
 // protobufChanges lists the violations of buf's default FILE rules, which cover the wire, JSON and generated code.

@@ -17,7 +17,7 @@ import (
 type tool struct{ pkg, version string }
 
 var (
-	apidiff      = tool{"golang.org/x/exp/cmd/apidiff", "v0.0.0-20261121134650-e1094eeca1b5"}
+	apidiff      = tool{"golang.org/x/exp/cmd/apidiff", "v0.0.0-20261121134650-e1094eeca1b5"} // as in apichanges/go.mod
 	golangciLint = tool{"github.com/golangci/golangci-lint/v2/cmd/golangci-lint", "v2.12.2"}
 )
 

@@ -131,6 +131,53 @@ func TestAPIChanges(t *testing.T) {
 	wantFindings(t, got, err, "Removed: removed", "Changed: changed", "gone: removed")
 }
 
+func TestAMovedTypeIsComparedLikeAnUnmovedOne(t *testing.T) {
+	t.Parallel()
+	const declarations = `
+type Record struct{ Gone, Kept int; Retyped int32 }
+func (Record) Dropped() {}
+func (*Record) Changed(int) {}
+type Asker interface{ Ask(Record) }
+type Key struct{ hidden int }
+type Class int
+const First Class = 1
+type Twin int
+`
+	const aliases = `import "example.test/m/internal/i"
+type (Record = i.Record; Asker = i.Asker; Key = i.Key; Class = i.Class; Twin = i.Twin)
+const First = i.First
+`
+	record := func(public string, edits ...string) baseline {
+		base, edit := baseline(t.TempDir()), strings.NewReplacer(edits...).Replace
+		writeFiles(t, base.source(), map[string]string{
+			"go.mod":          goMod,
+			"internal/i/i.go": edit("package i\n" + declarations),
+			"a/a.go":          edit("package a\n" + public + "func Takes(Class) {}\n"),
+			"b/b.go":          edit("package b\nimport \"example.test/m/a\"\nfunc Elsewhere(a.Class) {}\n"),
+		})
+		if err := writeAPI(t.Context(), base.source(), base.api()); err != nil {
+			t.Fatal(err)
+		}
+		return base
+	}
+	breaks := []string{"Gone, ", "", "int32", "int64", "Dropped", "dropped", "Changed(int)", "Changed(string)",
+		"Ask(Record)", "Ask(Record); More()", "hidden int", "hidden []int", "= 1", "= 2", "Class)", "Twin)"}
+	unmoved, moved, movedAndBroken := record(declarations), record(aliases), record(aliases, breaks...)
+	got, err := apiChanges(t.Context(), unmoved, moved.api())
+	wantFindings(t, got, err)
+	for name, pair := range map[string][2]baseline{
+		"unmoved":                  {unmoved, record(declarations, breaks...)},
+		"moved since the release":  {unmoved, movedAndBroken},
+		"moved before the release": {moved, movedAndBroken},
+	} {
+		t.Run(name, func(t *testing.T) {
+			got, err := apiChanges(t.Context(), pair[0], pair[1].api())
+			wantFindings(t, got, err, "Record.Gone: removed", "Record.Retyped: changed", "Dropped: removed", "Changed: changed",
+				"More: added", "Key: old is comparable, new is not", "First: value changed", "Takes: changed", "Elsewhere: changed")
+		})
+	}
+}
+
 func TestProtobufChanges(t *testing.T) {
 	t.Parallel()
 	message := func(fields string) map[string]string {
