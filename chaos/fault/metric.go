@@ -1,11 +1,10 @@
 package fault
 
 import (
-	"bufio"
 	"net/http"
-	"strconv"
-	"strings"
 	"time"
+
+	"github.com/lockstep-tx/lockstep/chaos/internal/metrictext"
 )
 
 // metric reads a metric without labels at a coordinator's admin address; 0 where nobody answers.
@@ -16,13 +15,11 @@ func metric(admin, name string) float64 {
 		return 0
 	}
 	defer resp.Body.Close()
-	for sc := bufio.NewScanner(resp.Body); sc.Scan(); {
-		if rest, ok := strings.CutPrefix(sc.Text(), name+" "); ok {
-			v, _ := strconv.ParseFloat(strings.TrimSpace(rest), 64)
-			return v
-		}
+	sums, err := metrictext.Sums(resp.Body)
+	if err != nil {
+		return 0
 	}
-	return 0
+	return sums[name]
 }
 
 // held is how many slots a coordinator holds.

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"math/rand/v2"
 	"net/http"
 	"os"
@@ -18,6 +17,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/lockstep-tx/lockstep/chaos/check"
+	"github.com/lockstep-tx/lockstep/chaos/internal/metrictext"
 	"github.com/lockstep-tx/lockstep/chaos/proc"
 )
 
@@ -330,17 +330,8 @@ func (a *lagging) snapshots(ctx context.Context) (n int, err error) {
 		return 0, err
 	}
 	defer resp.Body.Close()
-	raw, err := io.ReadAll(resp.Body)
-	for line := range strings.Lines(string(raw)) {
-		var got int
-		if name, value, _ := strings.Cut(strings.TrimSpace(line), "} "); strings.HasPrefix(name, "etcd_network_snapshot_receive_success{") {
-			if _, err := fmt.Sscan(value, &got); err != nil {
-				return n, err
-			}
-			n += got
-		}
-	}
-	return n, err
+	sums, err := metrictext.Sums(resp.Body)
+	return int(sums["etcd_network_snapshot_receive_success"]), err
 }
 
 // Recovered wants a snapshot to have come, and the member to have what the others have.

@@ -1,18 +1,13 @@
 package proc
 
 import (
-	"crypto/ecdsa"
-	"crypto/elliptic"
-	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
-	"crypto/x509/pkix"
-	"encoding/pem"
-	"errors"
 	"net"
-	"os"
 	"path/filepath"
 	"time"
+
+	"github.com/lockstep-tx/lockstep/region/localca"
 )
 
 // identities are the certificates of a production deployment, by name, with their roles.
@@ -29,40 +24,27 @@ func (p *pki) file(name string) string { return filepath.Join(p.dir, name) }
 
 func newPKI(dir string) (*pki, error) {
 	p := &pki{dir: dir, roots: x509.NewCertPool(), pairs: map[string]tls.Certificate{}}
-	ca, err := p.issue("ca", nil, &x509.Certificate{IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign})
+	ca, err := p.issue(nil, localca.Authority("ca"))
 	if err != nil {
 		return nil, err
 	}
-	p.roots.AddCert(ca.Leaf)
+	p.roots.AddCert(ca.Pair.Leaf)
 	for name, role := range identities {
-		p.pairs[name], err = p.issue(name, &ca, &x509.Certificate{
-			Subject: pkix.Name{OrganizationalUnit: []string{role}}, IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
-			KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
-		})
-		if err != nil {
+		if _, err := p.issue(ca, localca.Loopback(name, role)); err != nil {
 			return nil, err
 		}
 	}
 	return p, nil
 }
 
-// issue signs a certificate with ca, or with its own key if ca is nil.
-func (p *pki) issue(name string, ca *tls.Certificate, template *x509.Certificate) (none tls.Certificate, _ error) {
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+func (p *pki) issue(ca *localca.Credential, template *x509.Certificate) (*localca.Credential, error) {
+	issued, err := localca.Issue(ca, template)
 	if err != nil {
-		return none, err
+		return nil, err
 	}
-	if ca == nil {
-		ca = &tls.Certificate{Leaf: template, PrivateKey: key}
-	}
-	template.Subject.CommonName, template.NotBefore, template.NotAfter = name, time.Now().Add(-time.Hour), time.Now().AddDate(0, 0, 7)
-	certificate, certErr := x509.CreateCertificate(rand.Reader, template, ca.Leaf, key.Public(), ca.PrivateKey)
-	private, keyErr := x509.MarshalPKCS8PrivateKey(key)
-	certPEM, keyPEM := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: certificate}), pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: private})
-	if err := errors.Join(certErr, keyErr, os.WriteFile(p.file(name+".crt"), certPEM, 0o600), os.WriteFile(p.file(name+".key"), keyPEM, 0o600)); err != nil {
-		return none, err
-	}
-	return tls.X509KeyPair(certPEM, keyPEM)
+	name := template.Subject.CommonName
+	p.pairs[name] = issued.Pair
+	return issued, issued.Write(p.file(name+".crt"), p.file(name+".key"))
 }
 
 // config presents an identity, as a client or as a server.

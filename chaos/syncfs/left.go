@@ -1,12 +1,11 @@
 package syncfs
 
 import (
-	"bufio"
 	"errors"
-	"os"
 	"strconv"
 	"strings"
 
+	"github.com/prometheus/procfs"
 	"golang.org/x/sys/unix"
 )
 
@@ -28,26 +27,15 @@ func sweep() error {
 
 // mounts are those of ours that are here, and the pids of whom they are for.
 func mounts() (map[string]int, error) {
-	f, err := os.Open("/proc/self/mountinfo")
-	if err != nil {
-		return nil, err
-	}
-	defer f.Close()
+	all, err := procfs.GetMounts()
 	out := map[string]int{}
-	lines := bufio.NewScanner(f)
-	for lines.Scan() {
-		// ID PARENT DEVICE ROOT DIR OPTIONS … - TYPE SOURCE OPTIONS
-		before, after, _ := strings.Cut(lines.Text(), " - ")
-		at, on := strings.Fields(before), strings.Fields(after)
-		if len(at) < 5 || len(on) < 2 || on[0] != "fuse."+kind {
-			continue
-		}
-		rest, ours := strings.CutPrefix(on[1], owned)
-		if pid, err := strconv.Atoi(rest); ours && err == nil && pid > 0 {
-			out[unescaped.Replace(at[4])] = pid
+	for _, m := range all {
+		rest, ours := strings.CutPrefix(m.Source, owned)
+		if pid, err := strconv.Atoi(rest); m.FSType == "fuse."+kind && ours && err == nil && pid > 0 {
+			out[unescaped.Replace(m.MountPoint)] = pid
 		}
 	}
-	return out, lines.Err()
+	return out, err
 }
 
 // unescaped is a path as mountinfo has it.

@@ -1,16 +1,15 @@
 package syncfs
 
 import (
-	"bytes"
 	"errors"
-	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strings"
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/prometheus/procfs"
 )
 
 // holder has a test of this program open a mount and wait to be killed.
@@ -172,23 +171,13 @@ func TestWhoIsKilledLeavesNoMount(t *testing.T) {
 // children are a process' own.
 func children(t *testing.T, of int) (pids []int) {
 	t.Helper()
-	all, err := filepath.Glob("/proc/[0-9]*/stat")
+	all, err := procfs.AllProcs()
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, file := range all {
-		raw, err := os.ReadFile(file)
-		if err != nil {
-			continue // it has ended
-		}
-		var pid, parent int
-		var state string
-		if _, rest, ok := bytes.Cut(raw, []byte(") ")); ok {
-			if n, _ := fmt.Sscan(string(rest), &state, &parent); n == 2 && parent == of {
-				if _, err := fmt.Sscan(strings.Fields(string(raw))[0], &pid); err == nil {
-					pids = append(pids, pid)
-				}
-			}
+	for _, p := range all {
+		if stat, err := p.Stat(); err == nil && stat.PPID == of { // Stat fails if the process has ended.
+			pids = append(pids, p.PID)
 		}
 	}
 	if len(pids) == 0 {

@@ -1,7 +1,6 @@
 package volume
 
 import (
-	"bufio"
 	"bytes"
 	"errors"
 	"fmt"
@@ -11,6 +10,7 @@ import (
 	"strings"
 	"unsafe"
 
+	"github.com/prometheus/procfs"
 	"golang.org/x/sys/unix"
 )
 
@@ -59,25 +59,17 @@ func sweep() error {
 
 // loops are the loop devices that are mounted here, and where.
 func loops() (map[string]string, error) {
-	f, err := os.Open("/proc/self/mountinfo")
+	all, err := procfs.GetMounts()
 	if errors.Is(err, os.ErrNotExist) {
 		return nil, nil // no Linux: no volumes either
 	}
-	if err != nil {
-		return nil, err
-	}
-	defer f.Close()
 	out := map[string]string{}
-	sc := bufio.NewScanner(f)
-	for sc.Scan() {
-		// ID PARENT DEVICE ROOT DIR OPTIONS … - TYPE SOURCE OPTIONS
-		before, after, _ := strings.Cut(sc.Text(), " - ")
-		at, on := strings.Fields(before), strings.Fields(after)
-		if len(at) > 4 && len(on) > 1 && strings.HasPrefix(on[1], "/dev/loop") {
-			out[on[1]] = unescaped.Replace(at[4])
+	for _, m := range all {
+		if strings.HasPrefix(m.Source, "/dev/loop") {
+			out[m.Source] = unescaped.Replace(m.MountPoint)
 		}
 	}
-	return out, sc.Err()
+	return out, err
 }
 
 // unescaped is a path as mountinfo has it.

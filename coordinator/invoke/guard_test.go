@@ -2,17 +2,14 @@ package invoke
 
 import (
 	"context"
-	"crypto/ed25519"
-	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
-	"crypto/x509/pkix"
-	"encoding/pem"
 	"errors"
 	"log/slog"
 	"net"
 	"net/http"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -21,6 +18,7 @@ import (
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/branch"
 	"github.com/lockstep-tx/lockstep/participants/branch/batchpb"
+	"github.com/lockstep-tx/lockstep/region/localca"
 )
 
 // guardedParticipant serves a participant that agrees to everything its guard admits.
@@ -30,14 +28,9 @@ func guardedParticipant(t *testing.T) (https, grpcs string, coordinator *tls.Con
 			t.Fatal(err)
 		}
 	}
-	public, private, err := ed25519.GenerateKey(rand.Reader)
+	issued, err := localca.Issue(nil, localca.Loopback("lockstep"))
 	must(err)
-	template := &x509.Certificate{Subject: pkix.Name{CommonName: "lockstep"}, NotAfter: time.Now().Add(time.Hour), IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}}
-	cert, err := x509.CreateCertificate(rand.Reader, template, template, public, private)
-	must(err)
-	key, err := x509.MarshalPKCS8PrivateKey(private)
-	must(err)
-	file, both := t.TempDir()+"/tls.pem", append(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: cert}), pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key})...)
+	file, both := t.TempDir()+"/tls.pem", slices.Concat(issued.CertPEM, issued.KeyPEM)
 	must(os.WriteFile(file, both, 0o600))
 	log := slog.New(slog.DiscardHandler)
 	guard, err := branch.NewGuard(branch.GuardOptions{Cert: file, Key: file, CA: file, Coordinators: []string{"lockstep"}, Log: log})
@@ -54,7 +47,7 @@ func guardedParticipant(t *testing.T) (https, grpcs string, coordinator *tls.Con
 	go func() { ended <- web.ServeTLS(a, "", "") }()
 	go func() { ended <- rpc.Serve(b) }()
 	t.Cleanup(func() { rpc.Stop(); must(web.Close()); <-ended; <-ended })
-	coordinator = &tls.Config{RootCAs: x509.NewCertPool(), Certificates: []tls.Certificate{{Certificate: [][]byte{cert}, PrivateKey: private}}}
+	coordinator = &tls.Config{RootCAs: x509.NewCertPool(), Certificates: []tls.Certificate{issued.Pair}}
 	coordinator.RootCAs.AppendCertsFromPEM(both)
 	return "https://" + a.Addr().String(), grpcsScheme + b.Addr().String(), coordinator
 }

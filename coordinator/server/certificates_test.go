@@ -35,8 +35,7 @@ func (a *authority) withoutCommonName(names ...string) tls.Certificate {
 			c.DNSNames = append(c.DNSNames, name)
 		}
 	}
-	leaf, key, der := a.issue(c)
-	return tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key, Leaf: leaf}
+	return a.issue(c).Pair
 }
 
 func (p *process) connect(c *tls.Config) *grpc.ClientConn {

@@ -12,7 +12,6 @@ import (
 	"net/http"
 	"net/http/pprof"
 	"os"
-	"path/filepath"
 	"strconv"
 	"strings"
 	"syscall"
@@ -39,6 +38,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/internal/confinement"
 	"github.com/lockstep-tx/lockstep/coordinator/peer"
 	"github.com/lockstep-tx/lockstep/coordinator/peer/peerpb"
+	"github.com/lockstep-tx/lockstep/region/atomicfile"
 )
 
 type listeners struct{ http, grpc, admin net.Listener }
@@ -76,11 +76,10 @@ func (s *Server) writeAddrFile() error {
 	if err != nil {
 		return err
 	}
-	tmp := filepath.Join(filepath.Dir(s.cfg.AddrFile), "."+filepath.Base(s.cfg.AddrFile)+".tmp")
-	if err := os.WriteFile(tmp, body, 0o600); err != nil {
+	if err := atomicfile.WritePrivate(s.cfg.AddrFile, string(body)); err != nil {
 		return fmt.Errorf("addr-file: %w", err)
 	}
-	return os.Rename(tmp, s.cfg.AddrFile)
+	return nil
 }
 
 func (s *Server) secure(l net.Listener) net.Listener {

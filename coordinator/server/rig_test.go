@@ -3,16 +3,12 @@ package server
 import (
 	"bytes"
 	"context"
-	"crypto/ecdsa"
-	"crypto/elliptic"
-	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"encoding/pem"
 	"io"
 	"log/slog"
-	"math/big"
 	"net"
 	"net/http"
 	"os"
@@ -25,6 +21,7 @@ import (
 	"github.com/alecthomas/kong"
 
 	"github.com/lockstep-tx/lockstep/coordinator/config"
+	"github.com/lockstep-tx/lockstep/region/localca"
 )
 
 // process is a coordinator in the test's process, with everything but main.
@@ -140,44 +137,27 @@ func ask(t *testing.T, c *http.Client, method, url, token, body string) (int, ht
 
 // authority is a CA made for one test.
 type authority struct {
-	t    *testing.T
-	cert *x509.Certificate
-	key  *ecdsa.PrivateKey
+	t  *testing.T
+	ca *localca.Credential
 }
 
 func newAuthority(t *testing.T, name string) *authority {
 	t.Helper()
 	a := &authority{t: t}
-	a.cert, a.key, _ = a.issue(&x509.Certificate{
+	a.ca = a.issue(&x509.Certificate{
 		Subject: pkix.Name{CommonName: name}, IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign, NotAfter: time.Now().Add(time.Hour),
 	})
 	return a
 }
 
 // issue signs a certificate, by itself where there is no CA yet.
-func (a *authority) issue(c *x509.Certificate) (*x509.Certificate, *ecdsa.PrivateKey, []byte) {
+func (a *authority) issue(c *x509.Certificate) *localca.Credential {
 	a.t.Helper()
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	issued, err := localca.Issue(a.ca, c)
 	if err != nil {
 		a.t.Fatal(err)
 	}
-	if c.SerialNumber, err = rand.Int(rand.Reader, big.NewInt(1<<62)); err != nil {
-		a.t.Fatal(err)
-	}
-	c.NotBefore = time.Now().Add(-time.Hour)
-	parent, signer := a.cert, a.key
-	if parent == nil {
-		parent, signer = c, key
-	}
-	der, err := x509.CreateCertificate(rand.Reader, c, parent, &key.PublicKey, signer)
-	if err != nil {
-		a.t.Fatal(err)
-	}
-	out, err := x509.ParseCertificate(der)
-	if err != nil {
-		a.t.Fatal(err)
-	}
-	return out, key, der
+	return issued
 }
 
 // named makes a certificate for a server or a client.
@@ -191,8 +171,7 @@ func (a *authority) named(name, unit string, until time.Time) tls.Certificate {
 	if unit != "" {
 		c.Subject.OrganizationalUnit = []string{unit}
 	}
-	leaf, key, der := a.issue(c)
-	return tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key, Leaf: leaf}
+	return a.issue(c).Pair
 }
 
 // write puts a certificate and its key into dir and gives their files.
@@ -210,14 +189,14 @@ func (a *authority) write(dir, name string, c tls.Certificate) (cert, key string
 
 func (a *authority) writeCA(dir, name string) string {
 	file := filepath.Join(dir, name+".pem")
-	put(a.t, file, string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: a.cert.Raw})))
+	put(a.t, file, string(a.ca.CertPEM))
 	return file
 }
 
 // client is a TLS configuration that trusts the authority and shows certs.
 func (a *authority) client(certs ...tls.Certificate) *tls.Config {
 	pool := x509.NewCertPool()
-	pool.AddCert(a.cert)
+	pool.AddCert(a.ca.Pair.Leaf)
 	c := &tls.Config{RootCAs: pool, MinVersion: tls.VersionTLS12}
 	if len(certs) > 0 {
 		// Sent whatever the server says it accepts: a stranger's is sent too.

@@ -1,26 +1,23 @@
 package telemetry
 
 import (
-	"crypto/ed25519"
-	"crypto/rand"
 	"crypto/x509"
-	"encoding/pem"
 	"os"
 	"path/filepath"
 	"testing"
 	"time"
+
+	"github.com/lockstep-tx/lockstep/region/localca"
 )
 
 func TestAChainExpiresFirstAndABundleLast(t *testing.T) {
-	key := ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize))
 	var text []byte
 	for _, expiry := range []int64{2000, 1000, 3000, 2500} {
-		template := &x509.Certificate{NotAfter: time.Unix(expiry, 0)}
-		der, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
+		issued, err := localca.Issue(nil, &x509.Certificate{NotAfter: time.Unix(expiry, 0)})
 		if err != nil {
 			t.Fatal(err)
 		}
-		text = append(text, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})...)
+		text = append(text, issued.CertPEM...)
 	}
 	file := filepath.Join(t.TempDir(), "pem")
 	if got, err := fileExpiry(file, false); got != 0 || err == nil {

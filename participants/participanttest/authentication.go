@@ -1,8 +1,6 @@
 package participanttest
 
 import (
-	"crypto/ed25519"
-	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -13,6 +11,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/branch"
+	"github.com/lockstep-tx/lockstep/region/localca"
 )
 
 // checkAuthentication repeats the coordinator's calls as other callers.
@@ -118,13 +117,11 @@ func selfSigned(model *tls.Certificate) (*tls.Certificate, error) {
 	if err != nil {
 		return nil, err
 	}
-	public, private, err := ed25519.GenerateKey(rand.Reader)
+	forged, err := localca.Issue(nil, leaf)
 	if err != nil {
 		return nil, err
 	}
-	leaf.PublicKey, leaf.SignatureAlgorithm = public, x509.PureEd25519
-	der, err := x509.CreateCertificate(rand.Reader, leaf, leaf, public, private)
-	return &tls.Certificate{Certificate: [][]byte{der}, PrivateKey: private}, err
+	return &forged.Pair, nil
 }
 
 func (t Target) tlsConfig() *tls.Config {

@@ -2,20 +2,14 @@ package journal
 
 import (
 	"context"
-	"crypto/ecdsa"
-	"crypto/elliptic"
-	"crypto/rand"
-	"crypto/x509"
-	"crypto/x509/pkix"
-	"encoding/pem"
-	"math/big"
 	"net"
 	"net/url"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
+
+	"github.com/lockstep-tx/lockstep/region/localca"
 )
 
 func TestAddresses(t *testing.T) {
@@ -145,16 +139,11 @@ func TestSQLiteFileThatCannotBeOpened(t *testing.T) {
 func TestMySQLTLSModes(t *testing.T) {
 	t.Parallel()
 	ca := filepath.Join(t.TempDir(), "ca.pem")
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	issued, err := localca.Issue(nil, localca.Authority("ca"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	cert := &x509.Certificate{SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "ca"}, NotAfter: time.Now().Add(time.Hour), IsCA: true, BasicConstraintsValid: true}
-	der, err := x509.CreateCertificate(rand.Reader, cert, cert, key.Public(), key)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := os.WriteFile(ca, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}), 0o600); err != nil {
+	if err := os.WriteFile(ca, issued.CertPEM, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	for _, tc := range []struct {

@@ -1,33 +1,30 @@
 package main
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"maps"
 	"os"
-	"regexp"
 	"slices"
-	"strconv"
-	"strings"
 	"text/tabwriter"
 	"time"
 
+	"github.com/prometheus/procfs"
+
 	"github.com/lockstep-tx/lockstep/chaos/internal/bench"
+	"github.com/lockstep-tx/lockstep/chaos/internal/metrictext"
 	process "github.com/lockstep-tx/lockstep/coordinator/bench/proc"
 )
 
 // metrics returns a server's samples, summed over their labels.
 func (e *environment) metrics(ctx context.Context, url string) (map[string]float64, error) {
 	text, err := e.https.Fetch(ctx, url)
-	sums := map[string]float64{}
-	for line := range strings.Lines(string(text)) {
-		if end := strings.IndexAny(line, "{ "); end > 0 && line[0] != '#' {
-			value, parseErr := strconv.ParseFloat(strings.TrimSpace(line[strings.LastIndexByte(line, ' '):]), 64)
-			sums[line[:end]], err = sums[line[:end]]+value, errors.Join(err, parseErr)
-		}
+	if err != nil {
+		return nil, err
 	}
-	return sums, err
+	return metrictext.Sums(bytes.NewReader(text))
 }
 
 // backlog returns the number of events that are not in Kafka, not in the other region's journal, or not in its ledger.
@@ -79,24 +76,21 @@ func (e *environment) usage(ctx context.Context) (u usage, _ error) {
 	return u, err
 }
 
-var (
-	residentPattern = regexp.MustCompile(`VmRSS:\s+(\d+) kB`)
-	peakPattern     = regexp.MustCompile(`VmHWM:\s+(\d+) kB`)
-)
+func residentSize(s procfs.ProcStatus) uint64 { return s.VmRSS }
+func peakSize(s procfs.ProcStatus) uint64     { return s.VmHWM }
 
 // memoryMB returns the largest resident size among some processes.
-func memoryMB(pattern *regexp.Regexp, pids []int) (largest float64, _ error) {
+func memoryMB(size func(procfs.ProcStatus) uint64, pids []int) (largest float64, _ error) {
 	for _, pid := range pids {
-		status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
-		match := pattern.FindSubmatch(status)
-		if match == nil {
-			return 0, errors.Join(fmt.Errorf("process %d has no resident size", pid), err)
-		}
-		kB, err := strconv.ParseFloat(string(match[1]), 64)
+		p, err := procfs.NewProc(pid)
 		if err != nil {
 			return 0, err
 		}
-		largest = max(largest, kB*1024/1e6)
+		status, err := p.NewStatus()
+		if err != nil || size(status) == 0 {
+			return 0, errors.Join(fmt.Errorf("process %d has no resident size", pid), err)
+		}
+		largest = max(largest, float64(size(status))/1e6)
 	}
 	return largest, nil
 }
@@ -108,7 +102,7 @@ func (e *environment) printCost(before, after usage, logged walTotals, w bench.W
 	rows := "component\tprocesses\tCPU µs/payment\tbytes written/payment\tlargest process, MB\t\n"
 	for _, name := range slices.Sorted(maps.Keys(pids)) {
 		used := after.by[name].Sub(before.by[name])
-		resident, residentErr := memoryMB(residentPattern, pids[name])
+		resident, residentErr := memoryMB(residentSize, pids[name])
 		rows += fmt.Sprintf("%s\t%d\t%.0f\t%.0f\t%.0f\t\n", name, len(pids[name]), float64(used.CPU/time.Microsecond)/n, float64(used.WrittenBytes)/n, resident)
 		err = errors.Join(err, residentErr)
 	}

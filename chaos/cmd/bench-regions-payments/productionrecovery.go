@@ -39,7 +39,7 @@ func (c *recoveryCmd) Run(ctx context.Context, o *productionCmd) error {
 				return err
 			}
 			pids, err := e.processes()
-			peak, memoryErr := memoryMB(peakPattern, pids[bench.Coordinators])
+			peak, memoryErr := memoryMB(peakSize, pids[bench.Coordinators])
 			if err := errors.Join(err, memoryErr); err != nil {
 				return err
 			}

@@ -29,7 +29,7 @@ func (c *soakCmd) Run(ctx context.Context, o *productionCmd) error {
 		w, err := l.During(func() (err error) {
 			for i := 0; i < len(samples) && err == nil; i++ {
 				if err = bench.Sleep(ctx, c.Duration/time.Duration(len(samples))); err == nil {
-					samples[i], err = memoryMB(residentPattern, pids[bench.Coordinators])
+					samples[i], err = memoryMB(residentSize, pids[bench.Coordinators])
 				}
 			}
 			return err

@@ -3,15 +3,9 @@
 package javatest
 
 import (
-	"crypto/ecdsa"
-	"crypto/elliptic"
-	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
-	"crypto/x509/pkix"
-	"encoding/pem"
 	"io"
-	"net"
 	"net/http"
 	"os"
 	"os/exec"
@@ -22,6 +16,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/chaos/scenario"
 	"github.com/lockstep-tx/lockstep/coordinator/bench/proc"
+	"github.com/lockstep-tx/lockstep/region/localca"
 )
 
 const project = "../../../participants/java"
@@ -100,24 +95,16 @@ type identity struct {
 // issue returns a certificate for 127.0.0.1. Without a ca, it returns a new CA.
 func issue(t *testing.T, ca *identity, name string, units ...string) *identity {
 	t.Helper()
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	must(t, err)
-	template := &x509.Certificate{Subject: pkix.Name{CommonName: name, OrganizationalUnit: units}, IsCA: ca == nil, BasicConstraintsValid: true,
-		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(time.Hour), IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}}
-	signer := tls.Certificate{Leaf: template, PrivateKey: key}
+	var signer *localca.Credential
+	template := localca.Authority(name)
 	if ca != nil {
-		signer = ca.pair
+		signer, template = &localca.Credential{Pair: ca.pair}, localca.Loopback(name, units...)
 	}
-	cert, err := x509.CreateCertificate(rand.Reader, template, signer.Leaf, key.Public(), signer.PrivateKey)
-	must(t, err)
-	encodedKey, err := x509.MarshalPKCS8PrivateKey(key)
+	issued, err := localca.Issue(signer, template)
 	must(t, err)
 	dir := t.TempDir()
-	id := &identity{cert: filepath.Join(dir, "tls.crt"), key: filepath.Join(dir, "tls.key")}
-	must(t, os.WriteFile(id.cert, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: cert}), 0o600))
-	must(t, os.WriteFile(id.key, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: encodedKey}), 0o600))
-	id.pair, err = tls.LoadX509KeyPair(id.cert, id.key)
-	must(t, err)
+	id := &identity{cert: filepath.Join(dir, "tls.crt"), key: filepath.Join(dir, "tls.key"), pair: issued.Pair}
+	must(t, issued.Write(id.cert, id.key))
 	return id
 }
 

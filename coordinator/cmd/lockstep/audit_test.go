@@ -1,22 +1,16 @@
 package main
 
 import (
-	"crypto/ed25519"
-	"crypto/rand"
-	"crypto/x509"
-	"crypto/x509/pkix"
-	"encoding/pem"
 	"errors"
 	"fmt"
-	"net"
 	"os"
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/lockstep-tx/lockstep/region/arbiter"
 	"github.com/lockstep-tx/lockstep/region/arbiter/arbitertest"
+	"github.com/lockstep-tx/lockstep/region/localca"
 )
 
 func TestATruncatedAuditIsDetected(t *testing.T) {
@@ -45,16 +39,14 @@ func TestATruncatedAuditIsDetected(t *testing.T) {
 
 // writeCertificate writes a self-signed certificate and its key to one file, and returns the certificate's PEM.
 func writeCertificate(t *testing.T, file, name, unit string) []byte {
-	public, private, err := ed25519.GenerateKey(nil)
-	template := &x509.Certificate{Subject: pkix.Name{CommonName: name, OrganizationalUnit: []string{unit}},
-		NotAfter: time.Now().Add(time.Hour), IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}}
-	der, certErr := x509.CreateCertificate(rand.Reader, template, template, public, private)
-	key, keyErr := x509.MarshalPKCS8PrivateKey(private)
-	cert := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})
-	if err := errors.Join(err, certErr, keyErr, os.WriteFile(file, slices.Concat(cert, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key})), 0o600)); err != nil {
+	issued, err := localca.Issue(nil, localca.Loopback(name, unit))
+	if err != nil {
 		t.Fatal(err)
 	}
-	return cert
+	if err := os.WriteFile(file, slices.Concat(issued.CertPEM, issued.KeyPEM), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return issued.CertPEM
 }
 
 func TestTheAuditNamesTheCertificateAndAViewerOnlyReads(t *testing.T) {

@@ -2,8 +2,8 @@ package main
 
 import (
 	"log/slog"
-	"os"
 
+	"github.com/lockstep-tx/lockstep/region/atomicfile"
 	"github.com/lockstep-tx/lockstep/region/eventlog"
 )
 
@@ -24,11 +24,8 @@ func (c *brokerCmd) Run(e *env) error {
 	return eventlog.RunBroker(e.ctx, eventlog.BrokerConfig{Addr: c.Listen, Dir: c.DataDir, Log: log, Ready: func(addr string) {
 		log.Info("broker serves", "addr", addr)
 		if c.AddrFile != "" {
-			if err := os.WriteFile(c.AddrFile+".new", []byte(addr), 0o600); err == nil {
-				err = os.Rename(c.AddrFile+".new", c.AddrFile)
-				if err != nil {
-					log.Error("the address file was not written", "err", err)
-				}
+			if err := atomicfile.WritePrivate(c.AddrFile, addr); err != nil {
+				log.Error("the address file was not written", "err", err)
 			}
 		}
 	}})

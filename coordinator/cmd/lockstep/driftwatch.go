@@ -10,6 +10,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/internal/control"
 	"github.com/lockstep-tx/lockstep/region/arbiter"
+	"github.com/lockstep-tx/lockstep/region/atomicfile"
 	"github.com/lockstep-tx/lockstep/region/reconcile"
 )
 
@@ -107,7 +108,7 @@ func (c *driftWatchCmd) count(ctx context.Context, a *arbiter.Arbiter) error {
 	if err != nil {
 		return err
 	}
-	return writeWhole(c.Metrics, func(w io.Writer) error { return driftMetrics(w, all, at, c.Without) })
+	return atomicfile.Write(c.Metrics, 0o644, func(w io.Writer) error { return driftMetrics(w, all, at, c.Without) })
 }
 
 // driftMetrics counts what stands, whoever has found it, and says up to when everything was looked at, and where.

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/region/atomicfile"
 	"github.com/lockstep-tx/lockstep/region/reconcile/dayend"
 	"github.com/lockstep-tx/lockstep/region/reconcile/dayend/ordercheck"
 	dayreport "github.com/lockstep-tx/lockstep/region/reconcile/dayend/report"
@@ -107,13 +108,13 @@ func (c *reconCompareCmd) write(e *env, p *dayend.Preview) error {
 		}
 		return nil
 	}
-	if err := writeWhole(c.HTML, func(w io.Writer) error { return dayreport.HTML(w, p.Run, p.Warning, all) }); err != nil {
+	if err := atomicfile.Write(c.HTML, 0o644, func(w io.Writer) error { return dayreport.HTML(w, p.Run, p.Warning, all) }); err != nil {
 		return fmt.Errorf("--html: %w", err)
 	}
 	if _, err := fmt.Fprintln(e.out, "wrote", shown(c.HTML)); err != nil || c.CSV == "" {
 		return err
 	}
-	if err := writeWhole(c.CSV, func(w io.Writer) error { return dayreport.CSV(w, all) }); err != nil {
+	if err := atomicfile.Write(c.CSV, 0o644, func(w io.Writer) error { return dayreport.CSV(w, all) }); err != nil {
 		return fmt.Errorf("--csv: %w", err)
 	}
 	_, err := fmt.Fprintln(e.out, "wrote", shown(c.CSV))

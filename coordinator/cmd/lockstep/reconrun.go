@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bufio"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -9,12 +8,11 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/region/atomicfile"
 	"github.com/lockstep-tx/lockstep/region/reconcile/channelfile"
 	"github.com/lockstep-tx/lockstep/region/reconcile/dayend"
 	"github.com/lockstep-tx/lockstep/region/reconcile/dayend/books"
@@ -196,21 +194,7 @@ func writeMetrics(ctx context.Context, path string, book *dayend.Book, r *dayend
 	fmt.Fprintf(&b, "lockstep_recon_matched{%s} %d\n", label, r.Matched)
 	gauge("lockstep_recon_day_cut_seconds", "Cutoff of the last compared day, in Unix seconds.")
 	fmt.Fprintf(&b, "lockstep_recon_day_cut_seconds{%s} %d\n", label, r.ToMS/1000)
-	return writeWhole(path, func(w io.Writer) error { _, err := io.WriteString(w, b.String()); return err })
-}
-
-// writeWhole makes a file appear complete or not at all.
-func writeWhole(path string, write func(io.Writer) error) error {
-	f, err := os.CreateTemp(filepath.Dir(path), ".writing-*")
-	if err != nil {
-		return err
-	}
-	defer os.Remove(f.Name())
-	w := bufio.NewWriter(f)
-	if err := errors.Join(write(w), w.Flush(), f.Chmod(0o644), f.Close()); err != nil {
-		return err
-	}
-	return os.Rename(f.Name(), path)
+	return atomicfile.Write(path, 0o644, func(w io.Writer) error { _, err := io.WriteString(w, b.String()); return err })
 }
 
 type reconReportCmd struct {
@@ -264,13 +248,13 @@ func (c *reconReportCmd) write(e *env, b *dayend.Book, r *dayend.Run) error {
 		r.Files = append(r.Files, f.Name)
 	}
 	if c.HTML != "" {
-		if err := writeWhole(c.HTML, func(w io.Writer) error { return dayreport.HTML(w, r, held, all) }); err != nil {
+		if err := atomicfile.Write(c.HTML, 0o644, func(w io.Writer) error { return dayreport.HTML(w, r, held, all) }); err != nil {
 			return err
 		}
 		fmt.Fprintln(e.out, "wrote", shown(c.HTML))
 	}
 	if c.CSV != "" {
-		if err := writeWhole(c.CSV, func(w io.Writer) error { return dayreport.CSV(w, all) }); err != nil {
+		if err := atomicfile.Write(c.CSV, 0o644, func(w io.Writer) error { return dayreport.CSV(w, all) }); err != nil {
 			return err
 		}
 		fmt.Fprintln(e.out, "wrote", shown(c.CSV))

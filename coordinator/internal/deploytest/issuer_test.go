@@ -3,17 +3,15 @@
 package deploytest
 
 import (
-	"crypto/ecdsa"
-	"crypto/elliptic"
-	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
-	"encoding/pem"
 	"net"
 	"net/http"
 	"testing"
 	"time"
+
+	"github.com/lockstep-tx/lockstep/region/localca"
 )
 
 // certificate is the spec of a cert-manager Certificate.
@@ -28,26 +26,12 @@ type certificate struct {
 }
 
 // issuer stands in for cert-manager.
-type issuer struct {
-	cert *x509.Certificate
-	key  *ecdsa.PrivateKey
-}
+type issuer struct{ *localca.Credential }
 
 func newIssuer(t *testing.T) issuer {
-	return issuer{}.sign(t, &x509.Certificate{Subject: pkix.Name{CommonName: "CA"}, IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign})
-}
-
-func (ca issuer) sign(t *testing.T, template *x509.Certificate) issuer {
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	ca, err := localca.Issue(nil, localca.Authority("CA"))
 	must(t, err)
-	if template.NotAfter = time.Now().AddDate(0, 3, 0); ca.cert == nil {
-		ca = issuer{template, key}
-	}
-	der, err := x509.CreateCertificate(rand.Reader, template, ca.cert, key.Public(), ca.key)
-	must(t, err)
-	cert, err := x509.ParseCertificate(der)
-	must(t, err)
-	return issuer{cert, key}
+	return issuer{ca}
 }
 
 // issue returns the files of a certificate's Secret. It adds 127.0.0.1, from which all loopback connections come.
@@ -58,19 +42,16 @@ func (ca issuer) issue(t *testing.T, c certificate) map[string]string {
 			template.ExtKeyUsage = append(template.ExtKeyUsage, usage)
 		}
 	}
-	leaf := ca.sign(t, template)
-	key, err := x509.MarshalECPrivateKey(leaf.key)
+	template.NotAfter = time.Now().AddDate(0, 3, 0)
+	leaf, err := localca.Issue(ca.Credential, template)
 	must(t, err)
-	text := func(kind string, der []byte) string {
-		return string(pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der}))
-	}
-	return map[string]string{"ca.crt": text("CERTIFICATE", ca.cert.Raw), "tls.crt": text("CERTIFICATE", leaf.cert.Raw), "tls.key": text("EC PRIVATE KEY", key)}
+	return map[string]string{"ca.crt": string(ca.CertPEM), "tls.crt": string(leaf.CertPEM), "tls.key": string(leaf.KeyPEM)}
 }
 
 // client trusts the CA, and presents the certificate in secret if there is one.
 func (ca issuer) client(t *testing.T, serverName string, secret map[string]string) *http.Client {
 	config := &tls.Config{ServerName: serverName, RootCAs: x509.NewCertPool()}
-	config.RootCAs.AddCert(ca.cert)
+	config.RootCAs.AddCert(ca.Pair.Leaf)
 	if secret != nil {
 		pair, err := tls.X509KeyPair([]byte(secret["tls.crt"]), []byte(secret["tls.key"]))
 		must(t, err)

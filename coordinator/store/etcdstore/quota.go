@@ -1,16 +1,16 @@
 package etcdstore
 
 import (
-	"bufio"
 	"cmp"
 	"context"
 	"errors"
 	"net/http"
-	"strconv"
 	"strings"
 	"sync"
 	"time"
 
+	"github.com/prometheus/common/expfmt"
+	"github.com/prometheus/common/model"
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
@@ -73,12 +73,11 @@ func (q *quotaReporter) scrape(ctx context.Context, endpoint string) (int64, err
 		return 0, err
 	}
 	defer func() { _ = resp.Body.Close() }() // only read
-	lines := bufio.NewScanner(resp.Body)
-	for lines.Scan() {
-		if value, ok := strings.CutPrefix(lines.Text(), "etcd_server_quota_backend_bytes "); ok {
-			quota, err := strconv.ParseFloat(value, 64)
-			return int64(quota), err
-		}
+	parser := expfmt.NewTextParser(model.UTF8Validation)
+	families, err := parser.TextToMetricFamilies(resp.Body)
+	quota := families["etcd_server_quota_backend_bytes"].GetMetric()
+	if err != nil || len(quota) == 0 {
+		return 0, errors.Join(errors.New("the metrics have no quota"), err)
 	}
-	return 0, errors.Join(errors.New("the metrics have no quota"), lines.Err())
+	return int64(cmp.Or(quota[0].GetGauge().GetValue(), quota[0].GetUntyped().GetValue())), nil
 }

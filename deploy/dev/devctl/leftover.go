@@ -10,6 +10,10 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/prometheus/procfs"
+
+	"github.com/lockstep-tx/lockstep/coordinator/clock"
 )
 
 // leftoverLimit is how long what a killed server left may take to go.
@@ -21,7 +25,7 @@ func (r record) gone() bool {
 	if ticks, _ := statOf(r.Pid); r.Pid <= 0 || ticks != r.StartTicks {
 		return true
 	}
-	threads, err := os.ReadDir(fmt.Sprintf("/proc/%d/task", r.Pid))
+	threads, err := procfs.AllThreads(r.Pid)
 	return err != nil || len(threads) <= 1 && !r.alive() // a zombie has let go of everything
 }
 
@@ -73,14 +77,7 @@ func (s *serverSet) clearLeftovers(ctx context.Context, sv *server, r record) er
 	return nil
 }
 
-func pause(ctx context.Context) error {
-	select {
-	case <-time.After(10 * time.Millisecond):
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
-}
+func pause(ctx context.Context) error { return clock.Sleep(ctx, 10*time.Millisecond) }
 
 // pidInFile is the number in the first line of a server's pid file; 0 where there is none.
 func pidInFile(file string) int {
@@ -98,18 +95,14 @@ func pidInFile(file string) int {
 
 // usersOf lists the processes of a program that work in dir, as a server and its children do in its data.
 func usersOf(dir, program string) []int {
-	entries, err := os.ReadDir("/proc")
+	all, err := procfs.AllProcs()
 	if err != nil {
 		return nil
 	}
 	var pids []int
-	for _, e := range entries {
-		pid, err := strconv.Atoi(e.Name())
-		if err != nil {
-			continue
-		}
-		if is, ending := runs(pid, program); (is || ending) && worksIn(pid, dir) {
-			pids = append(pids, pid)
+	for _, p := range all {
+		if is, ending := runs(p.PID, program); (is || ending) && worksIn(p.PID, dir) {
+			pids = append(pids, p.PID)
 		}
 	}
 	return pids

@@ -24,6 +24,7 @@ import (
 	"github.com/alecthomas/kong"
 
 	"github.com/lockstep-tx/lockstep/participants/payer"
+	"github.com/lockstep-tx/lockstep/region/atomicfile"
 	"github.com/lockstep-tx/lockstep/region/timerslack"
 )
 
@@ -245,15 +246,4 @@ func (c *serveCmd) address(own, name string) string {
 }
 
 // writeFile makes file appear complete or not at all.
-func writeFile(file, content string) error {
-	tmp, err := os.CreateTemp(filepath.Dir(file), ".port-*")
-	if err != nil {
-		return err
-	}
-	defer os.Remove(tmp.Name())
-	_, err = tmp.WriteString(content)
-	if err := errors.Join(err, tmp.Sync(), tmp.Close()); err != nil {
-		return err
-	}
-	return os.Rename(tmp.Name(), file)
-}
+func writeFile(file, content string) error { return atomicfile.WritePrivate(file, content) }

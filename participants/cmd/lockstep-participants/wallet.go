@@ -9,7 +9,6 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
-	"os"
 	"strconv"
 	"time"
 
@@ -110,7 +109,7 @@ func (c *walletCmd) Run(ctx context.Context, log *slog.Logger) (err error) {
 	}
 	srv, done := c.Listener.start(l, w.handler())
 	if c.PortFile != "" {
-		if err := writeWhole(c.PortFile, strconv.Itoa(l.Addr().(*net.TCPAddr).Port)+"\n"); err != nil {
+		if err := writeFile(c.PortFile, strconv.Itoa(l.Addr().(*net.TCPAddr).Port)+"\n"); err != nil {
 			return errors.Join(err, srv.Close())
 		}
 	}
@@ -123,14 +122,6 @@ func (c *walletCmd) Run(ctx context.Context, log *slog.Logger) (err error) {
 		defer cancel()
 		return srv.Shutdown(sctx)
 	}
-}
-
-// writeWhole writes a file that is never seen half written.
-func writeWhole(path, text string) error {
-	if err := os.WriteFile(path+".new", []byte(text), 0o600); err != nil {
-		return err
-	}
-	return os.Rename(path+".new", path)
 }
 
 func (w *wallets) handler() http.Handler {

@@ -16,6 +16,7 @@ import (
 	"sync"
 
 	"github.com/lockstep-tx/lockstep/participants/internal/channel"
+	"github.com/lockstep-tx/lockstep/region/atomicfile"
 )
 
 // mappings has each statement's layout. Tests check that the mappings in deploy/example read the statements too.
@@ -69,7 +70,7 @@ func (s *Simulator) WriteChannels(path, serviceURL string) error {
 			fmt.Fprintf(&out, "    %s: %q\n", pair[0], pair[1])
 		}
 	}
-	return writeWhole(path, out.String())
+	return atomicfile.WritePrivate(path, out.String())
 }
 
 // settings returns alternating keys and values.
@@ -109,13 +110,5 @@ func (s *Simulator) WriteMapping(account, path string) error {
 	if a.kind != channel.Alipay { // Alipay's lines do not name the merchant
 		text += fmt.Sprintf("statement_account: %q\n", a.merchantID)
 	}
-	return writeWhole(path, text)
-}
-
-// writeWhole keeps a process that waits for the file from reading part of it.
-func writeWhole(path, text string) error {
-	if err := os.WriteFile(path+".tmp", []byte(text), 0o600); err != nil {
-		return err
-	}
-	return os.Rename(path+".tmp", path)
+	return atomicfile.WritePrivate(path, text)
 }
