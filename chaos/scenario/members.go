@@ -14,6 +14,7 @@ import (
 	"github.com/lockstep-tx/lockstep/chaos/check"
 	"github.com/lockstep-tx/lockstep/chaos/proc"
 	"github.com/lockstep-tx/lockstep/chaos/workload"
+	"github.com/lockstep-tx/lockstep/coordinator/clock"
 )
 
 // inspection reads the final state of one participant of a topology.
@@ -135,7 +136,7 @@ func (in *inspection) converged(ctx context.Context, once bool) (check.Compariso
 		if time.Since(changed) > patience || time.Since(began) > slowRunnerLimit {
 			return now, nil
 		}
-		if !sleep(ctx, 200*time.Millisecond) {
+		if !clock.Wait(ctx, 200*time.Millisecond) {
 			return now, ctx.Err()
 		}
 	}

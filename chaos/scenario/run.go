@@ -18,6 +18,7 @@ import (
 	"github.com/lockstep-tx/lockstep/chaos/history"
 	"github.com/lockstep-tx/lockstep/chaos/proc"
 	"github.com/lockstep-tx/lockstep/chaos/workload"
+	"github.com/lockstep-tx/lockstep/coordinator/clock"
 )
 
 const (
@@ -305,13 +306,13 @@ func (r *running) warm(ctx context.Context) error {
 	// The first answers come when the coordinators have heard of the wallets and of their slots, and a database is slow at first.
 	limit := time.Now().Add(r.scaled(20 * time.Second))
 	for history.Rate(r.log.Ops(), r.log.Now()-1e9, r.log.Now()) < need && time.Now().Before(limit) {
-		if !sleep(ctx, 100*time.Millisecond) {
+		if !clock.Wait(ctx, 100*time.Millisecond) {
 			return ctx.Err()
 		}
 	}
 	for { // One fast second does not end a JVM's warm-up. The fault follows the first whole period that is fast enough.
 		from := r.log.Now()
-		if !sleep(ctx, warmUp) {
+		if !clock.Wait(ctx, warmUp) {
 			return ctx.Err()
 		}
 		for end := time.Now().Add(5 * time.Second); len(r.log.Flying()) < inFlightNeeded && time.Now().Before(end); {
@@ -349,7 +350,7 @@ func (r *running) faulty(ctx context.Context, active fault.Active) (err error) {
 		r.res.inconclusive("%v", err)
 	}
 	r.o.Say("%s: %s", r.s.ID, r.res.Effective.What)
-	if !sleep(ctx, r.s.Hold) {
+	if !clock.Wait(ctx, r.s.Hold) {
 		return ctx.Err()
 	}
 	if err := r.heal(ctx, active); err != nil {
@@ -379,7 +380,7 @@ func (r *running) faulty(ctx context.Context, active fault.Active) (err error) {
 			r.res.inconclusive("%.0f decisions a second at most within %.0f s of the healing, %.0f before the fault, %.0f wanted", r.res.RateAfter, r.res.Back, r.res.Rate, want)
 			return nil
 		}
-		if !sleep(ctx, 200*time.Millisecond) {
+		if !clock.Wait(ctx, 200*time.Millisecond) {
 			return ctx.Err()
 		}
 	}
@@ -469,13 +470,4 @@ func (r *running) enough() bool {
 		}
 	}
 	return asked >= operationsWanted && aborted >= abortsWanted
-}
-
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(d):
-		return true
-	}
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/lockstep-tx/lockstep/chaos/fault"
 	"github.com/lockstep-tx/lockstep/chaos/proc"
 	"github.com/lockstep-tx/lockstep/chaos/workload"
+	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/region/format"
 )
 
@@ -187,7 +188,7 @@ func (r *running) again(ctx context.Context, load *workload.Load) error {
 
 // at waits until so much time has passed since the load began.
 func (r *running) at(ctx context.Context, load *workload.Load, d time.Duration) bool {
-	return sleep(ctx, max(0, d-time.Duration(r.log.Now()-load.Began())))
+	return clock.Wait(ctx, max(0, d-time.Duration(r.log.Now()-load.Began())))
 }
 
 // Red are the checkers that have found something.

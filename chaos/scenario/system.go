@@ -12,6 +12,7 @@ import (
 	"github.com/lockstep-tx/lockstep/chaos/history"
 	"github.com/lockstep-tx/lockstep/chaos/proc"
 	"github.com/lockstep-tx/lockstep/chaos/workload"
+	"github.com/lockstep-tx/lockstep/coordinator/clock"
 )
 
 // System is what is tested in Lockstep's place, under the same rules: the fault must be proven, the load in flight, and the
@@ -89,7 +90,7 @@ func (r *running) otherSnapshots(ctx context.Context) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
 	wg.Go(func() {
-		for sleep(ctx, snapshotEvery/2) {
+		for clock.Wait(ctx, snapshotEvery/2) {
 			s, err := r.o.System.Snapshot(ctx)
 			if err != nil {
 				continue // the arming condition counts those that came

@@ -10,6 +10,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/chaos/seed"
 	"github.com/lockstep-tx/lockstep/chaos/workload"
+	"github.com/lockstep-tx/lockstep/coordinator/clock"
 )
 
 // find gives a class by its id.
@@ -116,7 +117,7 @@ func (w *world) rewinds(ctx context.Context, n int, load **workload.Load) error 
 				return err
 			}
 		}
-		if !sleep(ctx, backupAge) {
+		if !clock.Wait(ctx, backupAge) {
 			return ctx.Err()
 		}
 		// What is under way at the restore would be a question to its client, and stay open: it ends first.

@@ -27,6 +27,7 @@ import (
 	"github.com/lockstep-tx/lockstep/chaos/proc"
 	"github.com/lockstep-tx/lockstep/chaos/seed"
 	"github.com/lockstep-tx/lockstep/chaos/workload"
+	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/participants/sqldb"
 )
 
@@ -271,7 +272,7 @@ func (w *world) sweep(ctx context.Context, each int, load **workload.Load) error
 		}
 	}
 	w.rnd.Shuffle(len(queue), func(i, k int) { queue[i], queue[k] = queue[k], queue[i] })
-	if !sleep(ctx, w.scaled(settleAge+3*time.Second)) {
+	if !clock.Wait(ctx, w.scaled(settleAge+3*time.Second)) {
 		return ctx.Err()
 	}
 	end := time.Now().Add(w.scaled(time.Duration(len(queue))*3*time.Second + time.Minute))
@@ -381,13 +382,4 @@ func (w *world) cutRegions(d time.Duration, ending string) error {
 
 func (w *world) problem(format string, args ...any) {
 	w.problems = append(w.problems, fmt.Sprintf(format, args...))
-}
-
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }

@@ -7,6 +7,8 @@ import (
 	"strconv"
 	"sync"
 	"time"
+
+	"github.com/lockstep-tx/lockstep/coordinator/clock"
 )
 
 const (
@@ -89,9 +91,7 @@ func (t *Tap) dawdle(ctx context.Context, c *Call, rules Rules) {
 	t.mu.Unlock()
 	began := time.Now()
 	left := false
-	select {
-	case <-time.After(time.Duration(lot(again+call) * float64(rules.SlowMax))):
-	case <-ctx.Done():
+	if !clock.Wait(ctx, time.Duration(lot(again+call)*float64(rules.SlowMax))) {
 		left = true
 	}
 	t.mu.Lock()

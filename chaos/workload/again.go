@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/chaos/history"
+	"github.com/lockstep-tx/lockstep/coordinator/clock"
 )
 
 // Operation is one operation of a load: as it was drawn and made, or as it is to be made again.
@@ -48,10 +49,8 @@ func (s *lane) again(ctx context.Context) {
 		if p.Lane != s.n {
 			continue
 		}
-		select {
-		case <-ctx.Done():
+		if !clock.Wait(ctx, p.At-time.Duration(s.log.Now()-s.began)) {
 			return
-		case <-time.After(p.At - time.Duration(s.log.Now()-s.began)):
 		}
 		s.perform(&p)
 	}

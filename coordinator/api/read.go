@@ -11,6 +11,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/api/apipb"
 	"github.com/lockstep-tx/lockstep/coordinator/api/client"
+	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/mutant"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
@@ -84,9 +85,7 @@ func (s *Server) Watch(in *apipb.GetRequest, stream apipb.Coordinator_WatchServe
 			}
 			last, pause = now, watchSoon
 		}
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
+		if !clock.Wait(ctx, pause) {
 			return status.FromContextError(ctx.Err()).Err()
 		}
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/bits-and-blooms/bloom/v3"
 
+	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
@@ -239,7 +240,7 @@ func (r *Runner) knownLoop(ctx context.Context) {
 			continue
 		}
 		r.cfg.Log.Warn("the journal's gids could not be read; unknown gids are looked up one by one", "err", err)
-		pauseFor(ctx, pause)
+		clock.Wait(ctx, pause)
 		pause = min(2*pause, time.Minute)
 		r.known.requestRebuild()
 	}
@@ -275,9 +276,9 @@ func (r *Runner) readGids(ctx context.Context, j slotJournal, n int) (gids []txn
 	err = j.SlotGids(ctx, n, func(page []txn.Gid) {
 		if gids = append(gids, page...); len(page) > smallPage {
 			took, before := time.Since(started), r.known.additions.Load()
-			pauseFor(ctx, pausePerRead*took)
+			clock.Wait(ctx, pausePerRead*took)
 			if r.known.additions.Load() != before { // The lookups that a filter saves cost less than this read.
-				pauseFor(ctx, extraWhenBusy*took)
+				clock.Wait(ctx, extraWhenBusy*took)
 			}
 		}
 		started = time.Now()
@@ -286,11 +287,4 @@ func (r *Runner) readGids(ctx context.Context, j slotJournal, n int) (gids []txn
 		return nil, err
 	}
 	return gids, r.checkComplete(ctx, n)
-}
-
-func pauseFor(ctx context.Context, d time.Duration) {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
-	}
 }

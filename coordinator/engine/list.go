@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
 	"github.com/lockstep-tx/lockstep/region/slot"
@@ -233,9 +234,7 @@ func (r *Runner) AdvanceClock(ctx context.Context, move func()) ([]txn.Gid, erro
 		if quiet {
 			break
 		}
-		select {
-		case <-time.After(2 * time.Millisecond):
-		case <-ctx.Done():
+		if !clock.Wait(ctx, 2*time.Millisecond) {
 			err = context.Cause(ctx)
 		}
 	}

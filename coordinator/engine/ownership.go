@@ -84,10 +84,7 @@ func (r *Runner) announce(ctx context.Context) {
 			return
 		}
 		r.cfg.Log.Warn("the announcement was lost; announcing again", "err", err)
-		select {
-		case <-time.After(200 * time.Millisecond):
-		case <-ctx.Done():
-		}
+		clock.Wait(ctx, 200*time.Millisecond)
 	}
 }
 
@@ -234,10 +231,7 @@ func (r *Runner) claim(ctx context.Context, slots []int) {
 			})
 			return
 		}
-		select {
-		case <-time.After(time.Duration(min(attempt, 20)) * 50 * time.Millisecond):
-		case <-ctx.Done():
-		}
+		clock.Wait(ctx, time.Duration(min(attempt, 20))*50*time.Millisecond)
 	}
 }
 
@@ -473,9 +467,7 @@ func (r *Runner) saved(ctx context.Context) bool {
 // sample reports gauges and sheds load when the store fills up.
 func (r *Runner) sample(ctx context.Context) {
 	for {
-		select {
-		case <-time.After(clock.UntilTick(time.Second)):
-		case <-ctx.Done():
+		if !clock.Wait(ctx, clock.UntilTick(time.Second)) {
 			return
 		}
 		uctx, cancel := context.WithTimeout(ctx, time.Second)

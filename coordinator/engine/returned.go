@@ -20,7 +20,6 @@ type Returned struct {
 
 // Reasons of decisions that a return brings.
 const (
-	reasonReturned  = "the lost region had decided so"
 	reasonUndecided = "the lost region had not decided it, and nobody can any more"
 )
 

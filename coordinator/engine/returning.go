@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
 	"github.com/lockstep-tx/lockstep/region/slot"
@@ -98,10 +99,7 @@ func (r *Runner) reportHandBack(ctx context.Context, m Move, seal *slot.Seal, er
 		if !errors.Is(err, ErrDiverged) {
 			r.cfg.Log.Warn("recovery of a failed-over slot is incomplete; retrying", "slot", m.Slot, "err", err)
 		}
-		select {
-		case <-time.After(handBackPause):
-		case <-ctx.Done():
-		}
+		clock.Wait(ctx, handBackPause)
 	}
 }
 

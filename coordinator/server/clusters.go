@@ -9,6 +9,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/etcdadmin"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/identity"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/services"
@@ -31,9 +32,7 @@ func (s *Server) awaitRegions(ctx context.Context) error {
 			return err
 		}
 		s.log.Warn("waiting for the arbiter; this coordinator is not ready", "err", err, "runbook", "docs/runbooks/arbiter-lost.md")
-		select {
-		case <-time.After(time.Second):
-		case <-ctx.Done():
+		if !clock.Wait(ctx, time.Second) {
 			return ctx.Err()
 		}
 	}

@@ -20,9 +20,7 @@ import (
 // watchConnections probes for status, unless the watcher of --survive region does so.
 func (s *Server) watchConnections(ctx context.Context) {
 	for {
-		select {
-		case <-time.After(clock.UntilTick(paths.ProbeEvery)):
-		case <-ctx.Done():
+		if !clock.Wait(ctx, clock.UntilTick(paths.ProbeEvery)) {
 			return
 		}
 		if !s.usesSurvival() {

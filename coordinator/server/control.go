@@ -9,6 +9,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/activity"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
@@ -118,9 +119,7 @@ func (s *Server) gaugeDrift(ctx context.Context) error {
 		} else if ctx.Err() == nil {
 			s.log.Warn("the drift metrics were not updated", "err", err)
 		}
-		select {
-		case <-time.After(min(max(s.cfg.DriftScanInterval, time.Second), 30*time.Second)):
-		case <-ctx.Done():
+		if !clock.Wait(ctx, min(max(s.cfg.DriftScanInterval, time.Second), 30*time.Second)) {
 			return nil
 		}
 	}

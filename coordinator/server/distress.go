@@ -73,9 +73,7 @@ func (s *Server) watchDescriptors(ctx context.Context) {
 			}
 			mayHaveMessage = lack != nil || err != nil
 		}
-		select {
-		case <-time.After(clock.UntilTick(paths.ProbeEvery)):
-		case <-ctx.Done():
+		if !clock.Wait(ctx, clock.UntilTick(paths.ProbeEvery)) {
 			return
 		}
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/control"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/text"
 )
@@ -45,9 +46,7 @@ func (s *Server) gaugeIncident(ctx context.Context) error {
 		return err
 	}
 	for {
-		select {
-		case <-time.After(incidentEvery):
-		case <-ctx.Done():
+		if !clock.Wait(ctx, incidentEvery) {
 			return nil
 		}
 		select {

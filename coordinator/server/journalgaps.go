@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
@@ -25,9 +26,7 @@ type journalDamage struct {
 func (s *Server) watchJournal(ctx context.Context) {
 	var waiting map[int]uint64
 	for {
-		select {
-		case <-time.After(journalCheckInterval):
-		case <-ctx.Done():
+		if !clock.Wait(ctx, journalCheckInterval) {
 			return
 		}
 		var err error

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/api/admin"
+	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/journalguard"
 )
@@ -39,9 +40,7 @@ func (s *Server) maintainReceipts(ctx context.Context) {
 			s.log.Warn("old journal receipts were not deleted", "err", err)
 		}
 		cancel()
-		select {
-		case <-time.After(time.Hour):
-		case <-ctx.Done():
+		if !clock.Wait(ctx, time.Hour) {
 			return
 		}
 	}

@@ -29,9 +29,7 @@ func (r *regions) addresses() map[string]topology.Region { return r.place.Topolo
 // followMembership applies added and removed regions until ctx ends. It fails if this coordinator's own region is removed.
 func (s *Server) followMembership(ctx context.Context) error {
 	for reported := ""; ; {
-		select {
-		case <-time.After(clock.UntilTick(membershipEvery)):
-		case <-ctx.Done():
+		if !clock.Wait(ctx, clock.UntilTick(membershipEvery)) {
 			return nil
 		}
 		switch err := s.updateMembership(ctx); {

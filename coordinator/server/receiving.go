@@ -58,9 +58,7 @@ func (s *Server) rememberArbiter(ctx context.Context) {
 		if err != nil { // Status reports an etcd or an arbiter that does not answer.
 			s.log.Debug("could not store what the arbiter last said", "err", err)
 		}
-		select {
-		case <-time.After(clock.UntilTick(rememberEvery)):
-		case <-ctx.Done():
+		if !clock.Wait(ctx, clock.UntilTick(rememberEvery)) {
 			return
 		}
 	}
@@ -72,9 +70,7 @@ func (s *Server) receiveMeanwhile(ctx context.Context) (stop func()) {
 	var receiving sync.WaitGroup
 	if s.lastKnown != nil && s.lastKnown.Deployment != nil && len(s.lastKnown.Deployment.Regions.Members()) == 2 {
 		receiving.Go(func() {
-			select {
-			case <-time.After(receiveAfter):
-			case <-ctx.Done():
+			if !clock.Wait(ctx, receiveAfter) {
 				return
 			}
 			if err := s.receive(ctx, s.lastKnown.Deployment); err != nil && ctx.Err() == nil {

@@ -12,6 +12,7 @@ import (
 	dto "github.com/prometheus/client_model/go"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/telemetry"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
@@ -111,10 +112,7 @@ func (s *Server) Run(ctx context.Context) error {
 		case <-gctx.Done():
 		}
 		s.stopping.Store(true)
-		select {
-		case <-time.After(s.cfg.ShutdownDelay):
-		case <-gctx.Done():
-		}
+		clock.Wait(gctx, s.cfg.ShutdownDelay)
 		s.log.Info("stopping: refusing new requests and finishing those in progress")
 		dctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.cfg.DrainTimeout)
 		defer cancel()

@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/access"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/backup"
@@ -83,9 +84,7 @@ func (s *Server) admitStores(ctx context.Context) error {
 			return err
 		}
 		s.log.Warn("the stores could not be checked; this coordinator is not ready", "err", err)
-		select {
-		case <-time.After(time.Second):
-		case <-ctx.Done():
+		if !clock.Wait(ctx, time.Second) {
 			return ctx.Err()
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/region/sqlconn"
 )
 
@@ -45,10 +46,8 @@ func (b *Barrier) beginWith(ctx context.Context, lockWait time.Duration, enter f
 		if !isMySQLDeadlock(err) || attempt == maxEnterAttempts {
 			return nil, nil, err
 		}
-		select {
-		case <-ctx.Done():
+		if !clock.Wait(ctx, mathrand.N(time.Millisecond<<attempt)) {
 			return nil, nil, err
-		case <-time.After(mathrand.N(time.Millisecond << attempt)):
 		}
 	}
 }

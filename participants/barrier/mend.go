@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/region/sqlconn"
 )
 
@@ -112,9 +113,7 @@ func (b *Barrier) kill(ctx context.Context, id int64) error {
 		if err == nil || errors.As(err, &gone) && gone.Number == 1094 {
 			return nil
 		}
-		select {
-		case <-time.After(time.Second):
-		case <-ctx.Done():
+		if !clock.Wait(ctx, time.Second) {
 			return err
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/sqldb"
 	"github.com/lockstep-tx/lockstep/region/slot"
@@ -223,9 +224,7 @@ func (s *Shards[T]) monitor(ctx context.Context, d *shard[T]) {
 				log.Error("a database is unavailable; calls for its accounts fail", "err", err)
 			}
 		}
-		select {
-		case <-time.After(shardProbeInterval):
-		case <-ctx.Done():
+		if !clock.Wait(ctx, shardProbeInterval) {
 			return
 		}
 	}

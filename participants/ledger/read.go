@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 )
 
@@ -227,10 +228,8 @@ func (l *Ledger) inTx(ctx context.Context, db *sql.DB, o *sql.TxOptions, f func(
 		if err == nil || !retryable(err) || attempt == 5 {
 			return err
 		}
-		select {
-		case <-ctx.Done():
+		if !clock.Wait(ctx, time.Duration(attempt)*5*time.Millisecond) {
 			return errors.Join(err, context.Cause(ctx))
-		case <-time.After(time.Duration(attempt) * 5 * time.Millisecond):
 		}
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/region/history"
 )
@@ -71,9 +72,7 @@ func inPages(ctx context.Context, done *history.Progress, page func() (more bool
 		if more, err := page(); err != nil || !more {
 			return err
 		}
-		select {
-		case <-time.After(time.Since(began)):
-		case <-ctx.Done():
+		if !clock.Wait(ctx, time.Since(began)) {
 			return context.Cause(ctx)
 		}
 	}

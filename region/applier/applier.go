@@ -256,7 +256,7 @@ func (a *Applier) Run(ctx context.Context) {
 			break
 		}
 		a.cfg.Log.Warn("could not read the replica position; retrying", "err", err)
-		a.rest(ctx, time.Second)
+		clock.Wait(ctx, time.Second)
 	}
 	var wg, noter sync.WaitGroup
 	chains := make(chan struct{})
@@ -308,7 +308,7 @@ func (a *Applier) Run(ctx context.Context) {
 			case <-ctx.Done():
 			}
 		}
-		a.rest(ctx, a.cfg.Every-time.Since(checked))
+		clock.Wait(ctx, a.cfg.Every-time.Since(checked))
 		a.gather(ctx)
 	}
 }
@@ -329,9 +329,9 @@ func (a *Applier) notes(ctx context.Context, ended <-chan struct{}) {
 	for last := false; !last; {
 		select {
 		case <-a.progressed:
-			a.rest(ctx, noteEvery)
+			clock.Wait(ctx, noteEvery)
 			if a.manyUnnoted() {
-				a.rest(ctx, noteManyEvery-noteEvery)
+				clock.Wait(ctx, noteManyEvery-noteEvery)
 			}
 		case <-time.After(clock.UntilTick(lookEvery)):
 		case <-ended:
@@ -370,13 +370,6 @@ func (a *Applier) write(ctx context.Context) {
 				a.note(at, seq)
 			}
 		}
-	}
-}
-
-func (a *Applier) rest(ctx context.Context, d time.Duration) {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
 	}
 }
 
@@ -445,7 +438,7 @@ func (a *Applier) chain(ctx context.Context, at [2]int, end uint64) {
 		if err != nil {
 			if ctx.Err() == nil {
 				a.cfg.Log.Warn("could not apply events to the replicas; retrying", "origin", at[0], "slot", at[1], "err", err)
-				a.rest(ctx, 500*time.Millisecond)
+				clock.Wait(ctx, 500*time.Millisecond)
 			}
 			return
 		}
@@ -478,7 +471,7 @@ func (a *Applier) chain(ctx context.Context, at [2]int, end uint64) {
 			continue // A failing effect must not slow down the backlog behind it.
 		}
 		a.waiting.Add(1)
-		a.rest(ctx, min(time.Duration(tries)*50*time.Millisecond, backOffMax))
+		clock.Wait(ctx, min(time.Duration(tries)*50*time.Millisecond, backOffMax))
 		a.waiting.Add(-1)
 	}
 }
@@ -544,7 +537,7 @@ func (a *Applier) round(ctx context.Context, w *work) (progress bool, err error)
 		}
 	}
 	if mutant.On(mutant.WatermarkTooEarly) && a.noteOf(w, w.read) {
-		a.rest(ctx, mutant.ApplyDelay)
+		clock.Wait(ctx, mutant.ApplyDelay)
 	}
 	if len(w.window) <= smallWindow {
 		release()

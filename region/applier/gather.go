@@ -17,7 +17,7 @@ const gatherRounds = 5
 func (a *Applier) gather(ctx context.Context) {
 	until := time.Now().Add(clock.UntilTick(gatherRounds * a.cfg.Every))
 	for ctx.Err() == nil && time.Now().Before(until) && a.traffic.IsSteady(time.Now()) && !anyMoves(a.cfg.Owners()) {
-		a.rest(ctx, min(time.Until(until), clock.UntilTick(a.cfg.Every)))
+		clock.Wait(ctx, min(time.Until(until), clock.UntilTick(a.cfg.Every)))
 	}
 }
 

@@ -18,6 +18,8 @@ import (
 	"time"
 
 	"go.etcd.io/etcd/server/v3/embed"
+
+	"github.com/lockstep-tx/lockstep/coordinator/clock"
 )
 
 // This file decides how a member with Member.Survive starts on a blank disk.
@@ -103,9 +105,7 @@ func (n *newcomer) retry(ctx context.Context, waiting string, step func(context.
 			last = err.Error()
 			n.log.Warn(waiting, "err", err, "runbook", "docs/runbooks/arbiter-lost.md")
 		}
-		select {
-		case <-time.After(500 * time.Millisecond):
-		case <-ctx.Done():
+		if !clock.Wait(ctx, 500*time.Millisecond) {
 			return fmt.Errorf("%s: %w", waiting, errors.Join(err, context.Cause(ctx)))
 		}
 	}

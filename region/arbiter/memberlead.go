@@ -4,6 +4,8 @@ import (
 	"context"
 	"log/slog"
 	"time"
+
+	"github.com/lockstep-tx/lockstep/coordinator/clock"
 )
 
 // AvoidLeading passes the leadership on until ctx ends. It is for a member at a site without coordinators, because the leader's
@@ -11,9 +13,7 @@ import (
 func (r *Running) AvoidLeading(ctx context.Context, period time.Duration, log *slog.Logger) {
 	server := r.etcd.Server
 	for seenTerm := uint64(0); ; seenTerm = server.Term() {
-		select {
-		case <-time.After(period):
-		case <-ctx.Done():
+		if !clock.Wait(ctx, period) {
 			return
 		}
 		if server.Term() != seenTerm { // A failover may follow an election, and must not be disturbed.

@@ -223,10 +223,7 @@ func (a *Arbiter) Follow(ctx context.Context, each func(*slot.Map), heard func()
 	for ctx.Err() == nil {
 		if err := a.follow(ctx, each, heard); err != nil && ctx.Err() == nil {
 			a.log.Warn("cannot watch slot owners in the arbiter; using the last known owners", "err", err)
-			select {
-			case <-time.After(500 * time.Millisecond):
-			case <-ctx.Done():
-			}
+			clock.Wait(ctx, 500*time.Millisecond)
 		}
 	}
 }

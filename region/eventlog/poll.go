@@ -73,7 +73,7 @@ func (p *Publisher) poll(ctx context.Context) {
 // awaitPoll waits for the next round, and returns false if ctx has ended. took is the duration of the last search.
 func (p *Publisher) awaitPoll(ctx context.Context, took time.Duration) bool {
 	if p.searchLimit == 0 || p.searchesOften() {
-		pause(ctx, pollInterval(p.cfg.Poll, took))
+		clock.Wait(ctx, pollInterval(p.cfg.Poll, took))
 		return ctx.Err() == nil
 	}
 	select {

@@ -236,7 +236,7 @@ func (p *Publisher) publish(ctx context.Context, t *part) {
 			if fails == 1 || fails%20 == 0 {
 				p.cfg.Log.Warn("events could not be published; they wait in the journal", "partition", t.n, "attempt", fails, "err", err)
 			}
-			pause(ctx, min(100*time.Millisecond<<min(fails-1, 4), time.Second))
+			clock.Wait(ctx, min(100*time.Millisecond<<min(fails-1, 4), time.Second))
 			continue
 		case err == nil:
 			fails = 0
@@ -272,13 +272,6 @@ func (p *Publisher) publish(ctx context.Context, t *part) {
 	}
 }
 
-func pause(ctx context.Context, d time.Duration) {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
-	}
-}
-
 // keep makes the topic, and makes it anew when it is gone: the broker's disk was lost. What stood in it the peers fill.
 func (p *Publisher) keep(ctx context.Context) {
 	for n := 0; ctx.Err() == nil; n++ {
@@ -293,7 +286,7 @@ func (p *Publisher) keep(ctx context.Context) {
 		} else if n%30 == 0 && ctx.Err() == nil {
 			p.cfg.Log.Warn("the topic could not be looked at or made", "attempt", n+1, "err", err)
 		}
-		pause(ctx, time.Second)
+		clock.Wait(ctx, time.Second)
 	}
 }
 

@@ -8,6 +8,8 @@ import (
 	"math"
 	"slices"
 	"time"
+
+	"github.com/lockstep-tx/lockstep/coordinator/clock"
 )
 
 // The windows of postings, in barrier rows: from a few seconds of traffic to about a minute. The first fits into one page.
@@ -234,17 +236,8 @@ func (r *reconciliation) reconcile(ctx context.Context, ids []string) error {
 				}
 			}
 		}
-		if err := sleep(ctx, retryPause); err != nil {
+		if err := clock.Sleep(ctx, retryPause); err != nil {
 			return err
 		}
-	}
-}
-
-func sleep(ctx context.Context, d time.Duration) error {
-	select {
-	case <-time.After(d):
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
 	}
 }

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"strings"
 	"time"
+
+	"github.com/lockstep-tx/lockstep/coordinator/clock"
 )
 
 // This file completes one account. Its work grows with that account's postings, and no other account waits for it.
@@ -84,7 +86,7 @@ func (c CatchUp) unblock(ctx context.Context, id string) error {
 		if !difference.Ahead || attempt == attempts {
 			return fmt.Errorf("%w: %s", errDiffers, difference.Cause)
 		}
-		if err := sleep(ctx, time.Duration(attempt)*time.Second/2); err != nil {
+		if err := clock.Sleep(ctx, time.Duration(attempt)*time.Second/2); err != nil {
 			return err
 		}
 	}

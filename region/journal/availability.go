@@ -105,9 +105,7 @@ func (j *Journal) watch(ctx context.Context, db *database) {
 		if db.gate.err() != nil {
 			pause = reprobeEvery
 		}
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
+		if !clock.Wait(ctx, pause) {
 			return
 		}
 		id := j.pairedID.Load()

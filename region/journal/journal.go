@@ -26,6 +26,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
@@ -262,9 +263,7 @@ func (j *database) retry(ctx context.Context, work func(attempt int) error) erro
 			return err
 		}
 		pause := min(2*time.Millisecond<<attempt, 250*time.Millisecond)
-		select {
-		case <-time.After(pause/2 + rand.N(pause)):
-		case <-ctx.Done():
+		if !clock.Wait(ctx, pause/2+rand.N(pause)) {
 			return context.Cause(ctx)
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/region/protocol"
 	"github.com/lockstep-tx/lockstep/region/registry"
 	"github.com/lockstep-tx/lockstep/region/slot"
@@ -81,7 +82,7 @@ func (p *Place) runRelay(ctx context.Context, r relay, active func() bool) {
 		part := p.registry.Table().Named(r.participant)
 		if !p.relays(part) || !isHTTP(part.Endpoints[r.to]) || !active() {
 			p.undelivered.Delete(r)
-			pause(ctx, relayRetry/4)
+			clock.Wait(ctx, relayRetry/4)
 			continue
 		}
 		began := time.Now()
@@ -98,9 +99,9 @@ func (p *Place) runRelay(ctx context.Context, r relay, active func() bool) {
 			p.cfg.Log.Warn("account openings and state changes are not being replicated; retrying", "participant", part.Name, "to", r.to, "err", err)
 		}
 		if failing = err != nil; failing {
-			pause(ctx, relayRetry)
+			clock.Wait(ctx, relayRetry)
 		} else if pass.delivered == 0 {
-			pause(ctx, relayRetry/4-time.Since(began)) // An idle participant has already held the request for longer.
+			clock.Wait(ctx, relayRetry/4-time.Since(began)) // An idle participant has already held the request for longer.
 		}
 	}
 }
@@ -197,11 +198,4 @@ func (p *Place) Undelivered() (all []AccountProblem) {
 		all = append(all, problems.([]AccountProblem)...)
 	}
 	return all
-}
-
-func pause(ctx context.Context, d time.Duration) {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
-	}
 }

@@ -38,9 +38,7 @@ func (p *Place) MarkAltered(ctx context.Context, runner *engine.Runner, isAltere
 
 func (p *Place) watchWithheld(ctx context.Context, check func() error) {
 	for {
-		select {
-		case <-time.After(clock.UntilTick(time.Second)):
-		case <-ctx.Done():
+		if !clock.Wait(ctx, clock.UntilTick(time.Second)) {
 			return
 		}
 		if err := check(); err != nil && ctx.Err() == nil {

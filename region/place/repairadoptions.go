@@ -28,9 +28,7 @@ const (
 func (p *Place) repairAdoptions(ctx context.Context) {
 	var retryAt time.Time
 	for pause := time.Second; ; {
-		select {
-		case <-time.After(clock.UntilTick(time.Second)):
-		case <-ctx.Done():
+		if !clock.Wait(ctx, clock.UntilTick(time.Second)) {
 			return
 		}
 		if p.adopted.Swap(false) {

@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
 	"github.com/lockstep-tx/lockstep/region/failover/recovery"
@@ -97,10 +98,8 @@ func (p *Place) ReleaseStrays(ctx context.Context, mine func(n int) bool, do fun
 	sweep := straySweep{Place: p, do: do}
 	var listedAt time.Time
 	for !p.cfg.SkipCommitChecks {
-		select {
-		case <-ctx.Done():
+		if !clock.Wait(ctx, straysEvery) {
 			return
-		case <-time.After(straysEvery):
 		}
 		owners, table := p.owners.Load(), p.registry.Table()
 		if owners == nil || table == nil {

@@ -48,9 +48,7 @@ func (p *Place) recordHandBack(ctx context.Context, m engine.Move) error {
 // AbortUnbegun aborts those of this process's rebuilt transactions that a complete hand-back has left in doubt, until ctx ends.
 func (p *Place) AbortUnbegun(ctx context.Context, runner *engine.Runner) {
 	for {
-		select {
-		case <-time.After(clock.UntilTick(time.Second)):
-		case <-ctx.Done():
+		if !clock.Wait(ctx, clock.UntilTick(time.Second)) {
 			return
 		}
 		rebuilt, err := runner.RebuiltInDoubt(ctx)

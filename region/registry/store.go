@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/region/arbiter"
 )
 
@@ -110,10 +111,7 @@ func (r *Registry) Run(ctx context.Context) {
 				return
 			}
 			r.log.Warn("could not read the participants; using the last known list", "err", err)
-			select {
-			case <-time.After(time.Second):
-			case <-ctx.Done():
-			}
+			clock.Wait(ctx, time.Second)
 		}
 	})
 }

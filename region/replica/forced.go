@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/region/eventlog"
 	"github.com/lockstep-tx/lockstep/region/journal"
@@ -195,7 +196,7 @@ func (s *Service) reach(ctx context.Context, o *origin) {
 // awaitOwners waits until changed is closed, or for reachEvery if it is nil.
 func awaitOwners(ctx context.Context, changed <-chan struct{}) {
 	if changed == nil {
-		rest(ctx, reachEvery)
+		clock.Wait(ctx, reachEvery)
 		return
 	}
 	select {
@@ -267,7 +268,7 @@ func (s *Service) reachSlot(ctx context.Context, o *origin, n int, seal *slot.Se
 		case res.Unsure != nil:
 			return res.Unsure
 		default: // the seals of a frozen chain are asked for the second time that it is met
-			rest(ctx, waitEvery)
+			clock.Wait(ctx, waitEvery)
 			if ctx.Err() != nil {
 				return ctx.Err()
 			}

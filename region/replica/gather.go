@@ -53,6 +53,6 @@ func isUrgent(m eventlog.Message) bool {
 // Safety does not depend on it: an event that comes later is a divergence, like one that was still in flight.
 func (o *origin) awaitGathered(ctx context.Context) {
 	if o.traffic.IsSteady(time.Now()) {
-		rest(ctx, clock.UntilTick(gatherEvery)+gatheredWrite)
+		clock.Wait(ctx, clock.UntilTick(gatherEvery)+gatheredWrite)
 	}
 }

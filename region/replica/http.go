@@ -229,7 +229,7 @@ func (s *Service) getFrom(ctx context.Context, o *origin, address string) ([]byt
 
 // ask learns every second how far a peer is: its own heads, and what it has of ours.
 func (s *Service) ask(ctx context.Context, o *origin) {
-	for ; ctx.Err() == nil; rest(ctx, clock.UntilTick(time.Second)) {
+	for ; ctx.Err() == nil; clock.Wait(ctx, clock.UntilTick(time.Second)) {
 		b, err := s.get(ctx, o, "/v1/region/heads")
 		var a *answer
 		if err == nil {

@@ -31,7 +31,7 @@ func (s *Service) refresh(ctx context.Context) {
 		if err := s.Refresh(ctx); err != nil && ctx.Err() == nil {
 			s.log.Warn("the watermarks could not be read", "err", err)
 		}
-		rest(ctx, clock.UntilTick(time.Second))
+		clock.Wait(ctx, clock.UntilTick(time.Second))
 	}
 }
 

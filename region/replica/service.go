@@ -26,6 +26,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/region/eventlog"
@@ -280,16 +281,9 @@ func (s *Service) again(ctx context.Context, what string, work func(context.Cont
 		if ctx.Err() == nil && n%20 == 0 {
 			s.log.Error("replication waits", "to", what, "attempt", n+1, "err", err)
 		}
-		rest(ctx, min(200*time.Millisecond<<min(n, 5), 5*time.Second))
+		clock.Wait(ctx, min(200*time.Millisecond<<min(n, 5), 5*time.Second))
 	}
 	return false
-}
-
-func rest(ctx context.Context, d time.Duration) {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
-	}
 }
 
 // prepare makes the rows that say how far is published and acknowledged: from now on Trim keeps what a peer lacks.

@@ -15,7 +15,7 @@ const sealsTimeout = 10 * time.Second
 
 func (s *Service) followSeals(ctx context.Context, o *origin) {
 	var known *slot.Map
-	for ; ctx.Err() == nil; rest(ctx, clock.UntilTick(time.Second)) {
+	for ; ctx.Err() == nil; clock.Wait(ctx, clock.UntilTick(time.Second)) {
 		owners := s.cfg.Owners()
 		if isSilent := o.patience() == 0 && time.Since(o.started) > quiet; !isSilent || owners == nil || owners == known {
 			continue

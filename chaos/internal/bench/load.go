@@ -12,6 +12,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/lockstep-tx/lockstep/coordinator/bench/stats"
+	"github.com/lockstep-tx/lockstep/coordinator/clock"
 )
 
 // OperationLimit bounds one operation with all of its retries.
@@ -152,12 +153,10 @@ func (w Window) String() string {
 
 // Sleep waits for d, or returns the context's error.
 func Sleep(ctx context.Context, d time.Duration) error {
-	select {
-	case <-time.After(d):
-		return nil
-	case <-ctx.Done():
+	if !clock.Wait(ctx, d) {
 		return ctx.Err()
 	}
+	return nil
 }
 
 // Await repeats check until it succeeds, and returns its last error if that takes longer than OperationLimit.

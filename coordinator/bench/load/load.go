@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/bench/stats"
+	"github.com/lockstep-tx/lockstep/coordinator/clock"
 )
 
 const (
@@ -98,12 +99,12 @@ func Run(ctx context.Context, d Driver, p Plan, mark Mark) (Result, error) {
 		})
 	}
 
-	sleep(ctx, p.WarmUp)
+	clock.Wait(ctx, p.WarmUp)
 	mark("begin")
 	began := time.Now()
 	phase.Store(measuring)
 	if p.Duration > 0 {
-		sleep(ctx, p.Duration)
+		clock.Wait(ctx, p.Duration)
 	} else {
 		select {
 		case <-counted:
@@ -144,10 +145,3 @@ func evaluate(clients []client, window time.Duration) Result {
 }
 
 func ms(d time.Duration) float64 { return float64(d.Microseconds()) / 1000 }
-
-func sleep(ctx context.Context, d time.Duration) {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
-	}
-}

@@ -10,6 +10,8 @@ import (
 	"net/url"
 	"strings"
 	"time"
+
+	"github.com/lockstep-tx/lockstep/coordinator/clock"
 )
 
 // every is how often the servers are looked at while payments run; a time that is measured so is right to about as much.
@@ -123,7 +125,7 @@ func (b *Bed) left(ctx context.Context, p Protocol, limit time.Duration) (int, e
 	if err != nil {
 		return 0, err
 	}
-	wait(ctx, 5*every) // InnoDB keeps what it last said of its transactions for 100 ms
+	clock.Wait(ctx, 5*every) // InnoDB keeps what it last said of its transactions for 100 ms
 	lost, err := b.orphans(ctx)
 	return len(held) + lost, err
 }
@@ -179,9 +181,7 @@ func (b *Bed) settled(ctx context.Context, p Protocol, limit time.Duration) ([]s
 		if err != nil || len(held) == 0 || time.Now().After(deadline) {
 			return held, err
 		}
-		select {
-		case <-time.After(every):
-		case <-ctx.Done():
+		if !clock.Wait(ctx, every) {
 			return held, context.Cause(ctx)
 		}
 	}
@@ -266,7 +266,7 @@ func (b *Bed) rollBackAll(ctx context.Context) error {
 		if err = errors.Join(errs...); err == nil || time.Now().After(deadline) {
 			return err
 		}
-		wait(ctx, every) // its session may be about to end
+		clock.Wait(ctx, every) // its session may be about to end
 	}
 }
 

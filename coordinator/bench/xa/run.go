@@ -15,6 +15,7 @@ import (
 	"github.com/go-resty/resty/v2"
 
 	"github.com/lockstep-tx/lockstep/coordinator/bench/stats"
+	"github.com/lockstep-tx/lockstep/coordinator/clock"
 )
 
 // Plan says what a bed goes through.
@@ -198,7 +199,7 @@ func (c *clients) window(from, to time.Time) (ph Phase) {
 
 func (r *runner) phase(ctx context.Context, window time.Duration, hanging int) (Phase, error) {
 	c := r.clients()
-	wait(ctx, r.plan.WarmUp)
+	clock.Wait(ctx, r.plan.WarmUp)
 	var hangs sync.WaitGroup
 	hung := make([]error, hanging)
 	began := time.Now()
@@ -209,7 +210,7 @@ func (r *runner) phase(ctx context.Context, window time.Duration, hanging int) (
 	var seen Seen
 	var watchErr error
 	go func() { defer close(watched); seen, watchErr = r.bed.watch(ctx, r.protocol, stop) }()
-	wait(ctx, window)
+	clock.Wait(ctx, window)
 	ended := time.Now()
 	// What hangs or waits is looked at to its end; the payments are those of the window.
 	err := c.drained(ctx, r.plan.timeout()+time.Minute)
@@ -233,10 +234,10 @@ func (r *runner) phase(ctx context.Context, window time.Duration, hanging int) (
 // gone kills the coordinator under load, looks, and lets it come back.
 func (r *runner) gone(ctx context.Context) (g Gone, err error) {
 	c := r.clients()
-	wait(ctx, r.plan.WarmUp+time.Second)
+	clock.Wait(ctx, r.plan.WarmUp+time.Second)
 	r.coordinator.Kill()
 	c.stop.Store(true)
-	wait(ctx, 2*time.Second) // for calls that were on their way
+	clock.Wait(ctx, 2*time.Second) // for calls that were on their way
 	held, err := r.bed.Held(ctx, r.protocol)
 	if err != nil {
 		return g, err
@@ -291,11 +292,4 @@ func (r *runner) pay(buyer, merchant int, hang time.Duration) (err error) {
 			}
 			return call(t, to, b.merchants)
 		})
-}
-
-func wait(ctx context.Context, d time.Duration) {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
-	}
 }

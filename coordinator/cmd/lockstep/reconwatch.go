@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/control/recon"
 	"github.com/lockstep-tx/lockstep/region/reconcile/channelfile"
 	"github.com/lockstep-tx/lockstep/region/reconcile/dayend"
@@ -35,10 +36,8 @@ func (c *reconWatchCmd) Run(e *env) error {
 			if err != nil {
 				fmt.Fprintln(e.err, "lockstep recon watch:", shown(err.Error()))
 			}
-			select {
-			case <-e.ctx.Done():
+			if !clock.Wait(e.ctx, c.Every) {
 				return nil
-			case <-time.After(c.Every):
 			}
 			if now, err := c.load(e); err == nil { // what was put right holds for the next look
 				m = now

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/control"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
@@ -87,9 +88,7 @@ func (c *regionWatchCmd) recoverOnReturn(e *env, o *opened) error {
 		} else if time.Since(lastDown) >= c.DeadFor {
 			break
 		}
-		select {
-		case <-time.After(c.Every):
-		case <-e.ctx.Done():
+		if !clock.Wait(e.ctx, c.Every) {
 			return context.Cause(e.ctx)
 		}
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/alecthomas/kong"
 
+	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/control"
 )
 
@@ -91,9 +92,7 @@ func (c *regionWatchCmd) run(e *env, o *opened) error {
 			fmt.Fprintf(e.out, "%s: %s\n", c.From, why)
 		}
 		said = why
-		select {
-		case <-time.After(c.Every):
-		case <-e.ctx.Done():
+		if !clock.Wait(e.ctx, c.Every) {
 			return context.Cause(e.ctx)
 		}
 	}

@@ -174,9 +174,7 @@ func (m *Member) Run(ctx context.Context) {
 		if err := m.follow(ctx); err != nil { // Status reports an etcd or an arbiter that does not answer.
 			m.Log.Debug("could not check whether the deployment is confined", "err", err)
 		}
-		select {
-		case <-time.After(clock.UntilTick(followEvery)):
-		case <-ctx.Done():
+		if !clock.Wait(ctx, clock.UntilTick(followEvery)) {
 			return
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/region/failover"
 	"github.com/lockstep-tx/lockstep/region/place"
 	"github.com/lockstep-tx/lockstep/region/replica"
@@ -107,7 +108,7 @@ func (s Failovers) MeasureDrill(ctx context.Context, a Actor, p *failover.Plan) 
 				taken[d.Gid] = true
 			}
 		}
-		if err := sleep(ctx, 200*time.Millisecond); err != nil {
+		if err := clock.Sleep(ctx, 200*time.Millisecond); err != nil {
 			return nil, err
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/text"
 	"github.com/lockstep-tx/lockstep/region/arbiter"
 )
@@ -192,7 +193,7 @@ func (r *RecoveryRun) retry(ctx context.Context, limit time.Duration, check func
 			last = err.Error()
 			r.progress("waiting: " + text.Shorten(last, 300))
 		}
-		if stopped := sleep(ctx, time.Second); stopped != nil {
+		if stopped := clock.Sleep(ctx, time.Second); stopped != nil {
 			return errors.Join(err, stopped)
 		}
 	}

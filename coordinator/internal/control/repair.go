@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/text"
 	"github.com/lockstep-tx/lockstep/region/reconcile"
 )
@@ -132,7 +133,7 @@ func (s Drift) repairGroup(ctx context.Context, a Actor, r *reconcile.Reconciler
 		if tried = append(tried, f); f.Status == reconcile.Repaired {
 			repaired++
 		}
-		if sleep(ctx, pause) != nil || ctx.Err() != nil {
+		if clock.Sleep(ctx, pause) != nil || ctx.Err() != nil {
 			break
 		}
 	}

@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
 	"github.com/lockstep-tx/lockstep/region/failover"
 	"github.com/lockstep-tx/lockstep/region/history"
@@ -63,7 +64,7 @@ func (op *Operation) awaitTarget(ctx context.Context, patience time.Duration, ch
 		if polls == pollsBeforeReport {
 			op.tell("the next batch waits: %v", err)
 		}
-		if time.Since(began) > patience || sleep(ctx, poll) != nil {
+		if time.Since(began) > patience || clock.Sleep(ctx, poll) != nil {
 			return fmt.Errorf("the next batch has waited %v: %w", time.Since(began).Round(time.Second), err)
 		}
 	}
@@ -127,7 +128,7 @@ func (op *Operation) prepareReplicas(ctx context.Context, r *failover.Run, slots
 			op.tell("continuing without that, which lengthens the pause")
 			return nil
 		}
-		if time.Since(firstFailure).Milliseconds() > failover.AttemptsMax*r.Plan.DeadlineMillis || sleep(ctx, 250*time.Millisecond) != nil {
+		if time.Since(firstFailure).Milliseconds() > failover.AttemptsMax*r.Plan.DeadlineMillis || clock.Sleep(ctx, 250*time.Millisecond) != nil {
 			return err
 		}
 	}

@@ -104,13 +104,4 @@ func knownRegions(dep *arbiter.Deployment, names ...string) error {
 	return nil
 }
 
-func sleep(ctx context.Context, d time.Duration) error {
-	select {
-	case <-time.After(d):
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
-}
-
 func millis(n int64) time.Duration { return time.Duration(n) * time.Millisecond }

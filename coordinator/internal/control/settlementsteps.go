@@ -8,9 +8,9 @@ import (
 	"maps"
 	"net/http"
 	"slices"
-	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/api/admin"
+	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/settlement"
@@ -56,9 +56,7 @@ func (s Recovery) finishAbort(ctx context.Context, d *Divergent) error {
 		for _, base := range s.Regions.Addresses(d.Owner) {
 			err = errors.Join(err, s.Regions.CallAt(ctx, base, http.MethodPost, withGid(settlement.WaivePath, d.Gid), &settlement.Result{}))
 		}
-		select {
-		case <-time.After(settlePause):
-		case <-ctx.Done():
+		if !clock.Wait(ctx, settlePause) {
 			return errors.Join(fmt.Errorf("it still has pending cancels in %s", d.Owner), err)
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/health"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/paths"
@@ -197,7 +198,7 @@ func (s Monitor) settledRegions(ctx context.Context, read regionReader, waived [
 		if err != nil || !slices.ContainsFunc(regions, failing) || time.Now().After(deadline) {
 			return regions, owners, err
 		}
-		if err := sleep(ctx, 500*time.Millisecond); err != nil {
+		if err := clock.Sleep(ctx, 500*time.Millisecond); err != nil {
 			return nil, nil, err
 		}
 	}

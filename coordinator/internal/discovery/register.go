@@ -5,6 +5,8 @@ import (
 	"errors"
 	"log/slog"
 	"time"
+
+	"github.com/lockstep-tx/lockstep/coordinator/clock"
 )
 
 const (
@@ -48,10 +50,7 @@ func Register(ctx context.Context, at Target, in Instance, ready func() bool, lo
 			}
 			registered = err == nil
 		}
-		select {
-		case <-time.After(renewEvery):
-		case <-ctx.Done():
-		}
+		clock.Wait(ctx, renewEvery)
 	}
 	if err := errors.Join(attempt(r.remove), r.close()); err != nil {
 		log.Warn("could not remove the registration; it will expire", "err", err)

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"google.golang.org/grpc/resolver"
+
+	"github.com/lockstep-tx/lockstep/coordinator/clock"
 )
 
 const (
@@ -120,10 +122,7 @@ func (b builder) poll(ctx context.Context, source registry, conn resolver.Client
 			b.Log.Warn("a service lookup failed; using the last known instances", "service", b.target.Name, "instances", len(addresses), "err", err)
 		}
 		warned = err != nil
-		select {
-		case <-time.After(pollEvery):
-		case <-ctx.Done():
-		}
+		clock.Wait(ctx, pollEvery)
 	}
 }
 

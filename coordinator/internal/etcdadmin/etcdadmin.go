@@ -11,6 +11,8 @@ import (
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/lockstep-tx/lockstep/coordinator/clock"
 )
 
 // CheckWritable verifies quorum, free space and write permission under prefix. It changes no key.
@@ -73,9 +75,7 @@ func Compact(ctx context.Context, cli *clientv3.Client, prefix, mode string, int
 		if c.leftToEtcd {
 			pause = historyLimit
 		}
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
+		if !clock.Wait(ctx, pause) {
 			return
 		}
 		if err := c.step(ctx); err != nil && ctx.Err() == nil {

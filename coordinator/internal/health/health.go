@@ -75,9 +75,7 @@ func (m *Monitor) Run(ctx context.Context, grace time.Duration, log *slog.Logger
 		if err != nil {
 			pause = retryInterval
 		}
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
+		if !clock.Wait(ctx, pause) {
 			return
 		}
 	}

@@ -10,6 +10,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/store/etcdstore"
 	"github.com/lockstep-tx/lockstep/region/format"
 	"github.com/lockstep-tx/lockstep/region/journal"
@@ -79,9 +80,7 @@ func (r replacer) run(ctx context.Context, j *journal.Journal, log *slog.Logger)
 		if !errors.Is(err, errRace) && !errors.Is(err, errCoordinatorsRun) {
 			return isReplaced, err
 		}
-		select {
-		case <-time.After(stoppedPoll):
-		case <-ctx.Done():
+		if !clock.Wait(ctx, stoppedPoll) {
 			return false, err
 		}
 	}

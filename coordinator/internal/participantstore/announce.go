@@ -16,6 +16,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
 	"github.com/lockstep-tx/lockstep/coordinator/store/etcdstore"
 	"github.com/lockstep-tx/lockstep/region/slot"
@@ -186,10 +187,7 @@ func (w *Witness) followAnnouncements(ctx context.Context) {
 				}
 			}
 		}
-		select {
-		case <-time.After(checkEvery):
-		case <-ctx.Done():
-		}
+		clock.Wait(ctx, checkEvery)
 	}
 }
 

@@ -205,10 +205,7 @@ func (w *Witness) followBindings(ctx context.Context) {
 				return
 			}
 			w.Log.Warn("could not read the participants' databases; using the last known ones", "err", err)
-			select {
-			case <-time.After(time.Second):
-			case <-ctx.Done():
-			}
+			clock.Wait(ctx, time.Second)
 		}
 	})
 }
@@ -216,9 +213,7 @@ func (w *Witness) followBindings(ctx context.Context) {
 // exchangePositions also covers what no transaction has stored, and regions that were unreachable during a challenge.
 func (w *Witness) exchangePositions(ctx context.Context) {
 	for {
-		select {
-		case <-time.After(clock.UntilTick(consultEvery)):
-		case <-ctx.Done():
+		if !clock.Wait(ctx, clock.UntilTick(consultEvery)) {
 			return
 		}
 		if len(w.Bindings()) == 0 {

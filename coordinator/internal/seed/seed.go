@@ -15,6 +15,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
 	"github.com/lockstep-tx/lockstep/region/journal"
 	"github.com/lockstep-tx/lockstep/region/slot"
@@ -93,9 +94,7 @@ func (s *Service) awaitApplied(ctx context.Context, source string, goal journal.
 			return nil
 		}
 		s.report(fmt.Sprintf("waiting for %d events to reach the accounts in %s", missing, source))
-		select {
-		case <-time.After(time.Second):
-		case <-ctx.Done():
+		if !clock.Wait(ctx, time.Second) {
 			return ctx.Err()
 		}
 	}

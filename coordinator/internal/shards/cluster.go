@@ -9,6 +9,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/store/etcdstore"
 	"github.com/lockstep-tx/lockstep/region/slot"
@@ -63,9 +64,7 @@ func (s *Store) monitor(ctx context.Context, c *cluster) {
 			s.log.Info("an etcd cluster is available again", "cluster", c.index)
 		}
 		failing = err != nil
-		select {
-		case <-time.After(probeInterval):
-		case <-ctx.Done():
+		if !clock.Wait(ctx, probeInterval) {
 			return
 		}
 	}

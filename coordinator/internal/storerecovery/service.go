@@ -15,6 +15,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/journalguard"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/participantstore"
@@ -139,7 +140,7 @@ func (s *Service) Run(ctx context.Context) {
 	s.mu.Unlock()
 	defer s.wait()
 	started := map[participantstore.Site]*storecheck.Problem{}
-	for sleep(ctx, time.Second) == nil {
+	for clock.Sleep(ctx, time.Second) == nil {
 		for site, problem := range s.Witness.Problems() {
 			database, err := s.database(site.Database)
 			if err != nil || started[site] == problem || problem.Cause == storecheck.NewServer || !s.Leads() || s.isSeeding.Load() || !s.onlyReplicas(database, s.Place.Owners()) {
@@ -163,13 +164,4 @@ func (s *Service) wait() {
 // onlyReplicas reports whether a database is the home of no account.
 func (s *Service) onlyReplicas(database *registry.Participant, owners *slot.Map) bool {
 	return database.Can.Apply && owners != nil && !slices.ContainsFunc(owners[:], func(o slot.Owner) bool { return o.Region == s.Region || o.To == s.Region })
-}
-
-func sleep(ctx context.Context, d time.Duration) error {
-	select {
-	case <-time.After(d):
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
 }

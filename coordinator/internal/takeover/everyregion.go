@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
 )
@@ -23,10 +24,8 @@ func (s *Service) AwaitEndEverywhere(ctx context.Context, gid txn.Gid) error {
 			if isFinished {
 				break
 			}
-			select {
-			case <-ctx.Done():
+			if !clock.Wait(ctx, endPoll) {
 				return fmt.Errorf("region %s: %w", name, errors.Join(err, ctx.Err()))
-			case <-time.After(endPoll):
 			}
 		}
 	}

@@ -78,9 +78,7 @@ func (t *Tracker) Run(ctx context.Context) {
 	defer loops.Wait()
 	every := func(what string, step func(context.Context, *slot.Map) error) {
 		for {
-			select {
-			case <-time.After(clock.UntilTick(sampleEvery)):
-			case <-ctx.Done():
+			if !clock.Wait(ctx, clock.UntilTick(sampleEvery)) {
 				return
 			}
 			round, cancel := context.WithTimeout(ctx, roundTimeout)

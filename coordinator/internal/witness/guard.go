@@ -126,9 +126,7 @@ func (g *Guard) check(ctx context.Context) (*state, standing, error) {
 // Keep advances the turn until ctx ends, and returns a *Refusal if the stores must stop serving. An unreachable arbiter stops nothing.
 func (g *Guard) Keep(ctx context.Context) error {
 	for tick, failing := 1, false; ; tick++ {
-		select {
-		case <-time.After(clock.UntilTick(turnEvery)):
-		case <-ctx.Done():
+		if !clock.Wait(ctx, clock.UntilTick(turnEvery)) {
 			return nil
 		}
 		if !g.committed.Load() && tick%idleTicks != 0 {

@@ -13,6 +13,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/mutant"
 	"github.com/lockstep-tx/lockstep/region/slot"
@@ -152,10 +153,7 @@ func (w *watcher) run(ctx context.Context, rev int64) {
 			if rev, err = w.again(ctx); err == nil || ctx.Err() != nil {
 				break
 			}
-			select {
-			case <-time.After(200 * time.Millisecond):
-			case <-ctx.Done():
-			}
+			clock.Wait(ctx, 200*time.Millisecond)
 		}
 		dirty = true
 	}

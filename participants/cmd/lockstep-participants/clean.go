@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 )
 
@@ -24,9 +25,7 @@ func cleanBarriers(ctx context.Context, upstream *coordinatorFlags, coordinators
 				log.Info("barrier rows cleaned", "timed", done.Timed, "untimed", done.Untimed, "floors", done.Raised)
 			}
 		}
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
+		if !clock.Wait(ctx, pause) {
 			return
 		}
 	}

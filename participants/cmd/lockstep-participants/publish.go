@@ -13,6 +13,7 @@ import (
 	"github.com/segmentio/kafka-go"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/participants/internal/keyfiles"
 	"github.com/lockstep-tx/lockstep/region/topology"
 )
@@ -108,9 +109,7 @@ func (p publisher) create(ctx context.Context, topic string) (partitions []int, 
 		if partitions, err = p.partitionsOf(ctx, topic); !errors.Is(err, kafka.UnknownTopicOrPartition) {
 			return partitions, err
 		}
-		select {
-		case <-time.After(100 * time.Millisecond):
-		case <-ctx.Done():
+		if !clock.Wait(ctx, 100*time.Millisecond) {
 			return nil, fmt.Errorf("wait for its partitions: %w", err)
 		}
 	}

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/lockstep-tx/lockstep/coordinator/api/client"
+	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/balance"
 	"github.com/lockstep-tx/lockstep/participants/internal/sqlformat"
@@ -99,9 +100,7 @@ func warnIfRegional(ctx context.Context, coordinator *client.Client, log *slog.L
 		if !client.Retryable(err) {
 			return
 		}
-		select {
-		case <-time.After(time.Second):
-		case <-ctx.Done():
+		if !clock.Wait(ctx, time.Second) {
 			return
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/branch"
 	"github.com/lockstep-tx/lockstep/participants/ledger"
@@ -74,9 +75,7 @@ func withShards[T any](ctx context.Context, s *branch.Shards[T], work func(T)) {
 					work(w)
 					return
 				}
-				select {
-				case <-time.After(time.Second):
-				case <-ctx.Done():
+				if !clock.Wait(ctx, time.Second) {
 					return
 				}
 			}

@@ -4,6 +4,8 @@ package jobs
 import (
 	"context"
 	"time"
+
+	"github.com/lockstep-tx/lockstep/coordinator/clock"
 )
 
 // longStep is how long a step must have run before its progress counts as a success. A job that gets a little way and then
@@ -23,9 +25,7 @@ func Repeat(ctx context.Context, step func(context.Context) (time.Duration, erro
 			}
 		}))
 		report(err)
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
+		if !clock.Wait(ctx, pause) {
 			return
 		}
 	}

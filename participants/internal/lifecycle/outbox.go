@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/region/protocol"
 )
@@ -201,9 +202,7 @@ func (s *Store) Drain(ctx context.Context, db *sql.DB, report func(undelivered, 
 			}
 			return fmt.Errorf("%d accounts: %w", left, ErrUnconfirmed)
 		}
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
+		if !clock.Wait(ctx, pause) {
 			return fmt.Errorf("wait for %d deliveries: %w", left, ctx.Err())
 		}
 	}

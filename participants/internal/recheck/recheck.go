@@ -6,6 +6,8 @@ package recheck
 import (
 	"context"
 	"time"
+
+	"github.com/lockstep-tx/lockstep/coordinator/clock"
 )
 
 // Pause separates two readings. A nil Pause waits for one second.
@@ -16,12 +18,10 @@ func (p Pause) wait(ctx context.Context) error {
 		p()
 		return nil
 	}
-	select {
-	case <-time.After(time.Second):
-		return nil
-	case <-ctx.Done():
+	if !clock.Wait(ctx, time.Second) {
 		return ctx.Err()
 	}
+	return nil
 }
 
 // Read returns a report, which it reads a second time if it has faults. The second report keeps all of its faults, and those that

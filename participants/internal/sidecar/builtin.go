@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/api/client"
+	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/internal/slottag"
 	"github.com/lockstep-tx/lockstep/region/slot"
@@ -171,9 +172,7 @@ func untilUncontended(ctx context.Context, run func() (client.State, error)) (cl
 		if err != nil || !isContended(tx) || attempt == attempts {
 			return tx, err
 		}
-		select {
-		case <-time.After(firstPause << attempt):
-		case <-ctx.Done():
+		if !clock.Wait(ctx, firstPause<<attempt) {
 			return tx, nil
 		}
 	}

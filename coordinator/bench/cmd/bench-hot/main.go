@@ -31,6 +31,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/bench/payees"
 	"github.com/lockstep-tx/lockstep/coordinator/bench/rig"
 	"github.com/lockstep-tx/lockstep/coordinator/bench/stats"
+	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/ledger"
 	"github.com/lockstep-tx/lockstep/region/slot"
@@ -176,10 +177,10 @@ func measure(ctx context.Context, o options, w *way) (perSecond float64, err err
 			}
 		})
 	}
-	sleep(ctx, o.warmUp)
+	clock.Wait(ctx, o.warmUp)
 	measuring.Store(true)
 	began := time.Now()
-	sleep(ctx, o.round)
+	clock.Wait(ctx, o.round)
 	measuring.Store(false)
 	took := time.Since(began)
 	stop.Store(true)
@@ -226,11 +227,4 @@ func pay(ctx context.Context, p *payees.Payee, accounts int) error {
 		}
 	}
 	return nil
-}
-
-func sleep(ctx context.Context, d time.Duration) {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
-	}
 }

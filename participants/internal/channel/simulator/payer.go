@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/participants/internal/channel"
 	"github.com/lockstep-tx/lockstep/participants/internal/channel/internal/wire"
 )
@@ -69,10 +70,8 @@ func (a *account) scan(id string, pay bool) error {
 func (a *account) notify(o order) {
 	var err error
 	for _, delay := range callbackDelays {
-		select {
-		case <-a.ctx.Done():
+		if !clock.Wait(a.ctx, delay) {
 			return
-		case <-time.After(delay):
 		}
 		if a.inject(LostCallback) {
 			continue

@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/core"
 )
 
@@ -28,9 +29,7 @@ const (
 func (s *Service) Settle(ctx context.Context, every time.Duration) {
 	var seen map[string]bool
 	for {
-		select {
-		case <-time.After(every):
-		case <-ctx.Done():
+		if !clock.Wait(ctx, every) {
 			return
 		}
 		var err error

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/api/client"
+	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/core"
 	"github.com/lockstep-tx/lockstep/participants/payment"
 )
@@ -68,9 +69,7 @@ func (u Uses) Update(ctx context.Context, edit func(string) (string, error)) err
 				return w.err
 			}
 		}
-		select {
-		case <-time.After(rand.N(10 * time.Millisecond << min(attempt, 5))):
-		case <-ctx.Done():
+		if !clock.Wait(ctx, rand.N(10*time.Millisecond<<min(attempt, 5))) {
 			return core.InDoubtProblem("other payments keep changing the payer's history")
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/participants/internal/jobs"
 	"github.com/lockstep-tx/lockstep/participants/internal/outbox"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/accounting"
@@ -114,7 +115,7 @@ func (s *Keeper) relistFrom(ctx context.Context, sinceMS int64, list Outbox, key
 		}
 		if len(todo) > 0 && todo[0].fromMS < beforeMS {
 			jobs.Progress(ctx)
-			if err := sleep(ctx, rest*time.Since(began)); err != nil {
+			if err := clock.Sleep(ctx, rest*time.Since(began)); err != nil {
 				return nil, err
 			}
 		}
@@ -151,15 +152,6 @@ func (all spans) with(s span) spans {
 		return all
 	}
 	return append(all, s)
-}
-
-func sleep(ctx context.Context, d time.Duration) error {
-	select {
-	case <-time.After(d):
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
 }
 
 // restoreRows returns the unbooked items, and lists those that have no row.
@@ -254,7 +246,7 @@ func (s *Keeper) bookCycle(ctx context.Context, c *settings.Settings, in Settlem
 		if len(due) == 0 || in.AcceptDoubt || time.Now().After(deadline) {
 			break
 		}
-		if err := sleep(ctx, bookingPoll); err != nil {
+		if err := clock.Sleep(ctx, bookingPoll); err != nil {
 			return nil, err
 		}
 	}

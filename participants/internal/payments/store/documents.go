@@ -8,6 +8,8 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"time"
+
+	"github.com/lockstep-tx/lockstep/coordinator/clock"
 )
 
 // RequestTimeout bounds a request that reads and commits documents, with its retries.
@@ -86,9 +88,7 @@ func Retry(ctx context.Context, f func() error) error {
 		if !errors.Is(err, ErrConflict) {
 			return err
 		}
-		select {
-		case <-time.After(pause + rand.N(pause)):
-		case <-ctx.Done():
+		if !clock.Wait(ctx, pause+rand.N(pause)) {
 			return fmt.Errorf("%w: %w", ErrUnavailable, err)
 		}
 	}

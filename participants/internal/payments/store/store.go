@@ -22,6 +22,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/lockstep-tx/lockstep/coordinator/api/client"
+	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/branch"
 	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
@@ -227,9 +228,7 @@ func (s *Store) execute(ctx context.Context, tx client.Tx) error {
 		case err != nil && (ctx.Err() != nil || !client.Retryable(err)):
 			return fmt.Errorf("%w: %s", ErrUnavailable, status.Convert(err).Message())
 		}
-		select {
-		case <-time.After(200 * time.Millisecond):
-		case <-ctx.Done():
+		if !clock.Wait(ctx, 200*time.Millisecond) {
 			return fmt.Errorf("%w: transaction %s has no outcome yet: %s", ErrUnavailable, tx.Gid, status.Convert(err).Message())
 		}
 	}
