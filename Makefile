@@ -125,7 +125,7 @@ QUICK = -tags servers -short -skip '$(LONG)'
 IN_MEMORY = $(shell findmnt -nbo AVAIL,OPTIONS /dev/shm 2>/dev/null | awk '$$1 > 8e9 && !/noexec/ {print "/dev/shm"; exit}')
 test test-full test-changed test-databases: export TMPDIR ?= $(or $(IN_MEMORY),/tmp)
 # make unit leaves out whole deployments, the chaos suite and the benchmarks.
-SYSTEM := ./coordinator/e2e ./coordinator/demo ./coordinator/bench/... ./chaos/...
+SYSTEM := ./coordinator/e2e ./coordinator/demo ./coordinator/internal/dev ./coordinator/bench/... ./chaos/...
 # All packages except those given. The slowest come first, so that no long package runs alone at the end.
 except = $(filter-out $(shell $(GO) list -find $(1)),$(shell $(GO) list -find $(2) ./coordinator/e2e ./chaos/cmd/lockstep-chaos ./region/replica ./chaos/drift ./region/journal ./coordinator/cmd/lockstep ./coordinator/server ./...))
 

@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"net/http"
 
-	"github.com/lockstep-tx/lockstep/coordinator/bench/proc"
+	"github.com/lockstep-tx/lockstep/deploy/local"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
@@ -49,7 +49,7 @@ func (d *Deployment) adopt(ctx context.Context) error {
 		if m.Adopt == "" {
 			continue
 		}
-		if _, err := proc.Adopt(ctx, m.URLs[0]+m.Adopt, d.startLimit()); err != nil {
+		if _, err := local.Adopt(ctx, m.URLs[0]+m.Adopt, d.startLimit()); err != nil {
 			return fmt.Errorf("%s: %w", cmp.Or(m.Name, "participant"), err)
 		}
 	}

@@ -12,7 +12,7 @@ import (
 	"strings"
 
 	"github.com/lockstep-tx/lockstep/chaos/netproxy"
-	"github.com/lockstep-tx/lockstep/coordinator/bench/proc"
+	"github.com/lockstep-tx/lockstep/deploy/local"
 	"github.com/lockstep-tx/lockstep/region/topology"
 )
 
@@ -78,7 +78,8 @@ func (d *Deployment) startBroker(ctx context.Context, libs, name, address, setti
 	if out, err := format.CombinedOutput(); err != nil {
 		return nil, fmt.Errorf("format Kafka's storage: %w: %s", err, out)
 	}
-	return d.start(ctx, &Node{Name: name, Addr: address, spec: proc.Spec{Name: name, Path: java, Args: append(jvm, "kafka.Kafka", file), Dir: d.cfg.Dir}})
+	broker := &Node{Name: name, Addr: address, Limit: d.startLimit(), Spec: local.Spec{Name: name, Path: java, Args: append(jvm, "kafka.Kafka", file), Dir: d.cfg.Dir}}
+	return broker, d.start(ctx, broker)
 }
 
 // linkedKafkaSettings moves leadership back to a restarted broker within seconds.

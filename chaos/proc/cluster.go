@@ -3,13 +3,10 @@ package proc
 import (
 	"context"
 	"fmt"
-	"path/filepath"
-	"slices"
-	"strings"
 
 	"github.com/lockstep-tx/lockstep/chaos/netproxy"
 	"github.com/lockstep-tx/lockstep/chaos/netspace"
-	"github.com/lockstep-tx/lockstep/coordinator/bench/proc"
+	"github.com/lockstep-tx/lockstep/deploy/local"
 )
 
 // Ports of a member that has a host of its own.
@@ -38,42 +35,22 @@ func (b *builder) planEtcd(nodes *[]*Node, cluster string) task {
 }
 
 func (b *builder) planMembers(nodes *[]*Node, names ...string) task {
-	var peers []string
+	var members []local.Member
 	for _, name := range names {
-		peers = append(peers, name+"="+b.peerAddress(name))
+		members = append(members, local.Member{Name: name, Client: b.next(), Peer: b.peerAddress(name)})
 	}
-	for _, name := range names {
-		client := b.next()
-		args := b.member(name, client, peers)
+	planned := b.launcher.Members(members...)
+	for _, n := range planned {
+		n.Addr = b.plain(n.Listens, "h2")
 		if b.hasMemberLinks() {
-			args = append(args, "--listen-host", "127.0.0.1")
+			n.With("--listen-host", "127.0.0.1")
 		}
 		if b.secured() {
-			args = slices.Concat(args, b.pki.flags("--tls", "--tls-ca", "etcd"), []string{"--tls-member-names", "etcd", "--strict-access"})
+			n.With(append(b.pki.flags("--tls", "--tls-ca", "etcd"), "--tls-member-names", "etcd", "--strict-access")...)
 		}
-		*nodes = append(*nodes, &Node{Name: name, Addr: b.plain(client, "h2"), listens: client,
-			spec: proc.Spec{Name: name, Path: b.Program("lockstep"), Args: args, Dir: b.cfg.Dir, Env: b.cfg.Env}})
 	}
-	return func(ctx context.Context) error {
-		for _, n := range *nodes {
-			if _, err := b.start(ctx, n); err != nil {
-				return err
-			}
-		}
-		return nil
-	}
-}
-
-// member is the command line of one of all members, given as NAME=PEER.
-func (d *Deployment) member(name, client string, all []string) []string {
-	args := []string{"arbiter", "--name", name, "--data-dir", filepath.Join(d.cfg.Dir, name), "--client", client}
-	for _, m := range all {
-		if peer, own := strings.CutPrefix(m, name+"="); own {
-			args = append(args, "--peer", peer)
-		}
-		args = append(args, "--cluster", m)
-	}
-	return args
+	*nodes = append(*nodes, planned...)
+	return func(ctx context.Context) error { return b.start(ctx, planned...) }
 }
 
 // apart starts an etcd whose members have a host each, so that any two of them can be cut from each other. Everybody else reaches
@@ -83,21 +60,17 @@ func (d *Deployment) apart(ctx context.Context, name string, members int) (nodes
 		return nil, err
 	}
 	d.defers(d.Hosts.Close)
-	var all []string
+	var all []local.Member
 	for i := range members {
-		all = append(all, fmt.Sprintf("%s-%d=%s:%s", name, i, d.Hosts.Addr(i), peerPort))
+		all = append(all, local.Member{Name: fmt.Sprintf("%s-%d", name, i), Client: d.Hosts.Addr(i) + ":" + clientPort, Peer: d.Hosts.Addr(i) + ":" + peerPort})
 	}
-	for i := range members {
-		n, client := fmt.Sprintf("%s-%d", name, i), d.Hosts.Addr(i)+":"+clientPort
-		k, err := d.route(netproxy.Route{Name: n, Listen: "127.0.0.1:0", To: client, Dial: d.Hosts.Dial})
+	nodes = d.launcher.Members(all...)
+	for i, n := range nodes {
+		k, err := d.route(netproxy.Route{Name: n.Name, Listen: "127.0.0.1:0", To: n.Addr, Dial: d.Hosts.Dial})
 		if err != nil {
-			return nodes, err
+			return nil, err
 		}
-		member, err := d.start(ctx, &Node{Name: n, Addr: k.Addr(), spec: proc.Spec{Name: n, Path: filepath.Join(d.cfg.Bin, "lockstep"), Args: d.member(n, client, all), Dir: d.cfg.Dir, Env: d.cfg.Env, Space: d.Hosts.Space(i)}})
-		if err != nil {
-			return nodes, err
-		}
-		nodes = append(nodes, member)
+		n.Addr, n.Listens, n.Spec.Space = k.Addr(), k.Addr(), d.Hosts.Space(i)
 	}
-	return nodes, nil
+	return nodes, d.start(ctx, nodes...)
 }

@@ -5,6 +5,8 @@ import (
 	"crypto/rand"
 	"fmt"
 	"strings"
+
+	"github.com/lockstep-tx/lockstep/deploy/local"
 )
 
 // CompactTopology describes a deployment with Config.Compact, for reports.
@@ -62,14 +64,9 @@ var PaymentService = Service{
 	},
 }
 
-func (d *Deployment) register(ctx context.Context, s Service, endpoints []string) error {
-	return d.persist(ctx, "participant", "set", s.Name, "--context", d.Regions[0].File,
-		"--placement", "replicated", "--account-field", s.AccountField, "--endpoint", strings.Join(endpoints, ","))
-}
-
 // RegisterGateway registers the second participant of JoinedPayments.
 func (d *Deployment) RegisterGateway(ctx context.Context) error {
-	return d.register(ctx, Service{Name: "gateway", AccountField: "account"}, d.gateways)
+	return d.launcher.Register(ctx, local.Replicated("gateway", d.gateways...))
 }
 
 // compactLayout keeps the product's default settings.

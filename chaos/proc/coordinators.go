@@ -2,17 +2,17 @@ package proc
 
 import (
 	"cmp"
-	"context"
 	"fmt"
 	"path/filepath"
 	"slices"
 	"strings"
 
 	"github.com/lockstep-tx/lockstep/chaos/netproxy"
+	"github.com/lockstep-tx/lockstep/deploy/local"
 )
 
-// planCoordinators returns the task that starts the coordinators of the ith region.
-func (b *builder) planCoordinators(i int, r *Region) task {
+// planCoordinators creates the coordinators of the ith region.
+func (b *builder) planCoordinators(i int, r *Region) {
 	program, flags := "lockstep", slices.Concat(b.flags, b.currentFlags)
 	if b.cfg.Previous != "" && i == 0 {
 		program, flags = b.Before(program), b.flags
@@ -21,22 +21,12 @@ func (b *builder) planCoordinators(i int, r *Region) task {
 		flags = slices.Concat([]string{"--strict-access"}, b.pki.flags("--tls", "--tls-client-ca", "lockstep"), b.pki.flags("--etcd", "--etcd-ca", "lockstep"),
 			b.pki.flags("--branch", "--branch-ca", "lockstep"), flags)
 	}
-	listen, names := b.listen[r], make([]string, len(r.GRPC))
-	var commands [][]string
-	for n := range names {
-		names[n] = fmt.Sprintf("coordinator-%s-%d", r.Name, n)
-		commands = append(commands, slices.Concat([]string{"serve", "--region", r.Name, "--regions-file", b.files[r][n],
-			"--grpc-addr", listen.GRPC[n], "--admin-addr", listen.Admin[n], "--http-addr", listen.HTTP[n]}, b.storeFlags(r, n, names[n]), flags))
-	}
-	return func(ctx context.Context) error {
-		for n, args := range commands {
-			c, err := b.node(ctx, names[n], listen.GRPC[n], "http://"+r.Admin[n]+"/readyz", program, args...)
-			if err != nil {
-				return err
-			}
-			r.Coordinators = append(r.Coordinators, c)
-		}
-		return nil
+	listen := b.listen[r]
+	for n := range r.GRPC {
+		name := fmt.Sprintf("coordinator-%s-%d", r.Name, n)
+		command := local.Coordinator(local.Addresses{HTTP: listen.HTTP[n], GRPC: listen.GRPC[n], Admin: listen.Admin[n]})
+		command.Program, command.Ready = program, "http://"+r.Admin[n]+"/readyz"
+		r.Coordinators = append(r.Coordinators, b.node(name, command.InRegion(r.Name, b.files[r][n]).With(b.storeFlags(r, n, name)...).With(flags...)))
 	}
 }
 

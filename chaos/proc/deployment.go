@@ -14,7 +14,7 @@ import (
 	"github.com/lockstep-tx/lockstep/chaos/syncfs"
 	"github.com/lockstep-tx/lockstep/chaos/tap"
 	"github.com/lockstep-tx/lockstep/chaos/volume"
-	"github.com/lockstep-tx/lockstep/coordinator/bench/proc"
+	"github.com/lockstep-tx/lockstep/deploy/local"
 )
 
 // Deposit is what each account has first. AccountsPer have their home in each region. Slots below Moving are those that a
@@ -177,16 +177,18 @@ type Deployment struct {
 
 	memberLinks []*netproxy.Link // between the arbiter's members
 
-	cfg   Config
-	pki   *pki
-	mu    sync.Mutex
-	undo  []func() error
-	nodes []*Node
+	cfg  Config
+	pki  *pki
+	mu   sync.Mutex
+	undo []func() error
+
+	launcher *local.Deployment
 }
 
 // New starts a deployment. The caller closes it, also after an error.
 func New(ctx context.Context, cfg Config) (*Deployment, error) {
 	d := &Deployment{cfg: cfg, Participant: &ours, Opened: map[string]int64{}, currency: map[string]string{}}
+	d.launcher = &local.Deployment{Bin: cfg.Bin, Dir: cfg.Dir, WorkDir: cfg.Dir, Env: cfg.Env, Limit: d.startLimit(), CoordinatorsFirst: true, RepeatRegistration: true}
 	d.numbers.byID = map[string]int{}
 	if cfg.Participant != nil {
 		d.Participant, d.Foreign = cfg.Participant, true
@@ -216,29 +218,12 @@ func (d *Deployment) defers(f func() error) {
 	d.mu.Unlock()
 }
 
-// node starts a program.
-func (d *Deployment) node(ctx context.Context, name, addr, ready, program string, args ...string) (*Node, error) {
-	return d.nodeWithEnv(ctx, d.cfg.Env, name, addr, ready, program, args...)
-}
-
-func (d *Deployment) nodeWithEnv(ctx context.Context, env []string, name, addr, ready, program string, args ...string) (*Node, error) {
-	path := filepath.Join(d.cfg.Bin, program)
-	if strings.Contains(program, "/") { // a user's own; the processes run in a directory of theirs
-		var err error
-		if path, err = filepath.Abs(program); err != nil {
-			return nil, err
-		}
+// start starts nodes one after the other, and has Close kill them.
+func (d *Deployment) start(ctx context.Context, nodes ...*Node) error {
+	for _, n := range nodes {
+		d.defers(n.Close)
 	}
-	return d.start(ctx, &Node{Name: name, Addr: addr, ready: ready, spec: proc.Spec{Name: name, Path: path, Args: args, Dir: d.cfg.Dir, Env: env}})
-}
-
-func (d *Deployment) start(ctx context.Context, n *Node) (*Node, error) {
-	d.mu.Lock()
-	d.nodes = append(d.nodes, n)
-	d.mu.Unlock()
-	d.defers(n.stop)
-	n.limit = d.startLimit()
-	return n, n.Start(ctx)
+	return StartAll(ctx, nodes...)
 }
 
 // Program is the path of one of this version's programs.

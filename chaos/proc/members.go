@@ -10,7 +10,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/lockstep-tx/lockstep/coordinator/bench/proc"
+	"github.com/lockstep-tx/lockstep/deploy/local"
 )
 
 // Database is a participant's database and the schema of its barrier. An empty address means a new SQLite file.
@@ -63,8 +63,7 @@ func (d *Deployment) startOthers(ctx context.Context) error {
 				return fmt.Errorf("start %s in %s: %w", p.Name, r.Name, err)
 			}
 		}
-		args := []string{"participant", "set", m.Registered, "--context", d.Regions[0].File, "--endpoint", "east=" + m.URLs[0] + ",west=" + m.URLs[1]}
-		if err := d.persist(ctx, append(args, p.registration()...)...); err != nil {
+		if err := d.launcher.Register(ctx, p.registration(m.Registered, "east="+m.URLs[0], "west="+m.URLs[1])); err != nil {
 			return err
 		}
 		d.others = append(d.others, m)
@@ -80,17 +79,22 @@ func (d *Deployment) startMember(ctx context.Context, m *Member, region int) err
 		*db = m.Databases[0]
 	}
 	db.Address = cmp.Or(db.Address, "sqlite:"+dir+".db")
-	addrs, err := proc.FreeAddrs(1)
+	addrs, err := local.FreeAddrs(1)
 	if err != nil {
 		return err
 	}
-	node, err := d.startForeign(ctx, m.Participant, name, proc.Placeholders{
+	service, err := d.foreignService(m.Participant, name, local.Placeholders{
 		Listen: addrs[0], Coordinator: r.GRPC[0], DB: db.Address, BarrierSchema: db.Barrier, Dir: dir, Region: r.Name, Participant: m.Registered,
 	})
 	if err != nil {
 		return err
 	}
-	r.Others = append(r.Others, node)
+	launched := d.launcher.Regions[region]
+	launched.Services = append(launched.Services, service)
+	r.Others = append(r.Others, service.Node)
+	if err := d.launcher.StartService(ctx, service); err != nil {
+		return err
+	}
 	m.URLs[region], err = r.Tap.Add(m.Name, "http://"+addrs[0])
 	return err
 }

@@ -2,7 +2,6 @@ package proc
 
 import (
 	"cmp"
-	"context"
 	"crypto/tls"
 	"path/filepath"
 	"slices"
@@ -10,11 +9,11 @@ import (
 
 	"github.com/lockstep-tx/lockstep/chaos/netproxy"
 	"github.com/lockstep-tx/lockstep/chaos/tap"
-	"github.com/lockstep-tx/lockstep/coordinator/bench/proc"
+	"github.com/lockstep-tx/lockstep/deploy/local"
 )
 
-// planParticipant returns the task that starts Region.Wallet in the ith region.
-func (b *builder) planParticipant(i int, r *Region) task {
+// planParticipant returns the service of Region.Wallet in the ith region.
+func (b *builder) planParticipant(i int, r *Region) *local.Service {
 	listen := b.listen[r].Wallet
 	name, ready := Wallet, b.Participant.Ready
 	var command []string
@@ -28,21 +27,15 @@ func (b *builder) planParticipant(i int, r *Region) task {
 	}
 	plain := "http://" + b.plain(listen)
 	b.endpoints = append(b.endpoints, r.Name+"="+b.endpoint(r, listen, plain))
-	return func(ctx context.Context) (err error) {
-		if b.Participant.Shared() {
-			b.sharedStart.Lock()
-			defer b.sharedStart.Unlock()
-		}
-		if b.Foreign {
-			r.Wallet, err = b.startForeign(ctx, b.Participant, name+"-"+r.Name, proc.Placeholders{
-				Listen: listen, Coordinator: b.listen[r].GRPC[0], DB: r.DB, BarrierSchema: r.Barrier,
-				Dir: filepath.Join(b.cfg.Dir, "participant-"+r.Name), Region: r.Name, Participant: Wallet,
-			})
-			return err
-		}
-		r.Wallet, err = b.node(ctx, name+"-"+r.Name, listen, plain+ready, command[0], command[1:]...)
-		return err
+	if !b.Foreign {
+		return &local.Service{Node: b.node(name+"-"+r.Name, local.Command{Program: command[0], Args: command[1:], Addr: listen, Ready: plain + ready})}
 	}
+	service, err := b.foreignService(b.Participant, name+"-"+r.Name, local.Placeholders{
+		Listen: listen, Coordinator: b.listen[r].GRPC[0], DB: r.DB, BarrierSchema: r.Barrier,
+		Dir: filepath.Join(b.cfg.Dir, "participant-"+r.Name), Region: r.Name, Participant: Wallet,
+	})
+	b.fail(err)
+	return service
 }
 
 func (b *builder) serviceCommand(r *Region, listen string) []string {
@@ -108,18 +101,12 @@ func (b *builder) distant(r *Region, address string) string {
 	return b.byCaller(r.Name+"/participant", map[*Region]string{r: address}, far)
 }
 
-func (b *builder) registerParticipants(ctx context.Context) error {
+func (b *builder) registrations() (all []local.Participant) {
 	if b.service == nil {
-		args := []string{"participant", "set", Wallet, "--context", b.Regions[0].File, "--endpoint", strings.Join(b.endpoints, ",")}
-		if err := b.persist(ctx, append(args, b.Participant.registration()...)...); err != nil {
-			return err
-		}
-		return b.startOthers(ctx)
+		return append(all, b.Participant.registration(Wallet, b.endpoints...))
 	}
 	if b.service.Gateway && !b.lateGateway {
-		if err := b.RegisterGateway(ctx); err != nil {
-			return err
-		}
+		all = append(all, local.Replicated("gateway", b.gateways...))
 	}
-	return b.register(ctx, *b.service, b.endpoints)
+	return append(all, local.Participant{Name: b.service.Name, AccountField: b.service.AccountField, Placement: "replicated", Endpoints: b.endpoints})
 }

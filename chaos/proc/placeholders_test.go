@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/lockstep-tx/lockstep/coordinator/bench/proc"
+	"github.com/lockstep-tx/lockstep/deploy/local"
 )
 
 func TestTopologyPlacementAndPlaceholders(t *testing.T) {
@@ -31,11 +31,11 @@ func TestTopologyPlacementAndPlaceholders(t *testing.T) {
 		"postgres://u:p%26@h:1/d?sslmode=disable": "jdbc:postgresql://h:1/d?password=p%26&sslmode=disable&user=u",
 		"mysql://u@h:1/d":                         "jdbc:mariadb://h:1/d?user=u",
 	} {
-		if args, err := (proc.Placeholders{Listen: "127.0.0.1:9", DB: db}).Expand(p.Command); err != nil || strings.Join(args, " ") != dir+"/x 127.0.0.1 9 "+want {
+		if args, err := (local.Placeholders{Listen: "127.0.0.1:9", DB: db}).Expand(p.Command); err != nil || strings.Join(args, " ") != dir+"/x 127.0.0.1 9 "+want {
 			t.Error(args, err)
 		}
 	}
-	if _, err := (proc.Placeholders{Listen: "127.0.0.1:9", DB: "sqlite:/x.db"}).Expand(p.Command); err == nil || !strings.Contains(err.Error(), "--db") {
+	if _, err := (local.Placeholders{Listen: "127.0.0.1:9", DB: "sqlite:/x.db"}).Expand(p.Command); err == nil || !strings.Contains(err.Error(), "--db") {
 		t.Error("SQLite has no JDBC URL:", err)
 	}
 }

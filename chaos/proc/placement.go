@@ -3,6 +3,8 @@ package proc
 import (
 	"fmt"
 	"slices"
+
+	"github.com/lockstep-tx/lockstep/deploy/local"
 )
 
 // Shared reports whether both regions' processes use one database. p is nil for the reference wallet.
@@ -18,11 +20,6 @@ func (p *Participant) validPlacement() error {
 	return nil
 }
 
-// registration returns the arguments of lockstep participant set that describe the participant.
-func (p *Participant) registration() []string {
-	args := []string{"--account-field", p.Account}
-	if p.Placement != "" {
-		args = append(args, "--placement", p.Placement)
-	}
-	return args
+func (p *Participant) registration(name string, endpoints ...string) local.Participant {
+	return local.Participant{Name: name, AccountField: p.Account, Placement: p.Placement, Endpoints: endpoints}
 }

@@ -4,14 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/lockstep-tx/lockstep/chaos/netproxy"
-	"github.com/lockstep-tx/lockstep/coordinator/bench/proc"
+	"github.com/lockstep-tx/lockstep/deploy/local"
 	"github.com/lockstep-tx/lockstep/region/topology"
 )
 
@@ -59,8 +59,6 @@ type builder struct {
 	// endpoints has REGION=URL for each participant.
 	endpoints []string
 	free      []string
-	// sharedStart lets one instance of a shared participant start at a time. Concurrent CREATE TABLE IF NOT EXISTS can fail on PostgreSQL.
-	sharedStart sync.Mutex
 	// err has the failures of the planning, which stop the next stage.
 	err error
 }
@@ -141,7 +139,7 @@ func (b *builder) chooseLayout() layout {
 
 func (d *Deployment) open(ctx context.Context) error {
 	b := &builder{Deployment: d, listen: map[*Region]*Secured{}, kafka: map[*Region]func(viewer) topology.Region{}, files: map[*Region][]string{}, disks: map[string]*Disk{}}
-	b.free, b.err = proc.FreeAddrs(40)
+	b.free, b.err = local.FreeAddrs(40)
 	if b.layout = b.chooseLayout(); b.err != nil {
 		return b.err
 	}
@@ -152,27 +150,7 @@ func (d *Deployment) open(ctx context.Context) error {
 	if b.writeViews(); b.err != nil {
 		return b.err
 	}
-	init := []string{"region", "init", "--context", d.Regions[0].File}
-	if len(d.further) > 0 {
-		init = append(init, "--regions", strings.Join(b.names, ","))
-	}
-	if err := d.persist(ctx, init...); err != nil {
-		return err
-	}
-	var tasks []task
-	for i, r := range b.regions {
-		coordinators, participant := b.planCoordinators(i, r), b.planParticipant(i, r)
-		tasks = append(tasks, func(ctx context.Context) error {
-			if err := coordinators(ctx); err != nil {
-				return err
-			}
-			return participant(ctx)
-		})
-	}
-	if err := b.run(ctx, tasks); err != nil {
-		return err
-	}
-	if err := b.registerParticipants(ctx); err != nil || !b.withAccounts {
+	if err := b.startRegions(ctx); err != nil || !b.withAccounts {
 		return err
 	}
 	if err := d.adopt(ctx); err != nil {
@@ -234,8 +212,41 @@ func (b *builder) planEmbeddedBroker(r *Region) []task {
 		r.BrokerLink, err = b.link(r.Name+"/kafka", r.BrokerAddr)
 		b.fail(err)
 	}
-	return []task{func(ctx context.Context) (err error) {
-		r.Broker, err = b.node(ctx, name, r.BrokerAddr, "", "lockstep", "broker", "--data-dir", r.BrokerDir, "--listen", r.BrokerAddr)
+	r.Broker = b.node(name, local.Broker(r.BrokerDir, r.BrokerAddr))
+	return []task{func(ctx context.Context) error { return b.start(ctx, r.Broker) }}
+}
+
+// node makes a program's path absolute, because the processes run in Config.Dir.
+func (b *builder) node(name string, c local.Command) *Node {
+	if strings.Contains(c.Program, "/") {
+		var err error
+		c.Program, err = filepath.Abs(c.Program)
+		b.fail(err)
+	}
+	return b.launcher.Node(name, c)
+}
+
+// startRegions starts the coordinators and the participants, once the stores run.
+func (b *builder) startRegions(ctx context.Context) error {
+	launcher := b.launcher
+	for i, r := range b.regions {
+		b.planCoordinators(i, r)
+		service := b.planParticipant(i, r)
+		if b.err != nil {
+			return b.err
+		}
+		r.Wallet = service.Node
+		launcher.Regions = append(launcher.Regions, &local.Region{Name: r.Name, Coordinators: r.Coordinators, Services: []*local.Service{service}})
+	}
+	b.defers(func() error {
+		for _, r := range launcher.Regions {
+			r.Kill()
+		}
+		return nil
+	})
+	launcher.File, launcher.Arbiter, launcher.Participants = b.Regions[0].File, b.Arbiter, b.registrations()
+	if err := launcher.Start(ctx); err != nil || b.service != nil {
 		return err
-	}}
+	}
+	return b.startOthers(ctx)
 }

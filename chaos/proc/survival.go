@@ -53,12 +53,6 @@ func (s Survival) IsSettled() bool {
 	return s.Phase == survival.On && s.Unrecovered == 0 && s.ServesAllSlots()
 }
 
-// Runs reports whether the process is neither dead nor paused.
-func (n *Node) Runs() bool {
-	state, err := n.State()
-	return n.Alive() && err == nil && state != 'T'
-}
-
 func askMember(ctx context.Context, member *Node, ask func(context.Context, *clientv3.Client) error) error {
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 	defer cancel()

@@ -4,13 +4,10 @@ import (
 	"bufio"
 	"context"
 	"errors"
-	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strings"
 	"syscall"
-	"time"
 )
 
 // Tool runs lockstep to its end.
@@ -52,19 +49,4 @@ func (d *Deployment) Follow(ctx context.Context, line func(string), args ...stri
 		return err
 	}
 	return nil
-}
-
-// persist runs lockstep until it succeeds: what it asks may just be starting.
-func (d *Deployment) persist(ctx context.Context, args ...string) error {
-	until := time.Now().Add(d.startLimit())
-	for {
-		out, err := d.Tool(ctx, args...)
-		if err == nil {
-			return nil
-		}
-		if time.Now().After(until) || ctx.Err() != nil {
-			return fmt.Errorf("lockstep %s: %w\n%s", strings.Join(args, " "), err, out)
-		}
-		time.Sleep(200 * time.Millisecond)
-	}
 }

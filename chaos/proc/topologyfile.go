@@ -12,7 +12,7 @@ import (
 	"regexp"
 	"strings"
 
-	"github.com/lockstep-tx/lockstep/coordinator/bench/proc"
+	"github.com/lockstep-tx/lockstep/deploy/local"
 	"github.com/lockstep-tx/lockstep/region/registry"
 )
 
@@ -45,7 +45,7 @@ func Load(file string) (*Participant, error) {
 
 // ParseTopology is Load for the text of a file in dir.
 func ParseTopology(text []byte, dir string) (*Participant, error) {
-	all, err := proc.DecodeTopology[Participant](text)
+	all, err := local.DecodeTopology[Participant](text)
 	if err != nil {
 		return nil, err
 	}
@@ -55,7 +55,7 @@ func ParseTopology(text []byte, dir string) (*Participant, error) {
 		first.Others = all[1:]
 	}
 	for _, p := range all {
-		proc.SetTopologyDir(dir, p.Env, p.Command, p.Application, p.Migrate)
+		local.SetTopologyDir(dir, p.Env, p.Command, p.Application, p.Migrate)
 	}
 	return first, first.Valid()
 }

@@ -1,15 +1,11 @@
 package proc
 
 import (
-	"cmp"
-	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 
-	"gopkg.in/yaml.v3"
-
 	"github.com/lockstep-tx/lockstep/chaos/netproxy"
+	"github.com/lockstep-tx/lockstep/deploy/local"
 	"github.com/lockstep-tx/lockstep/region/topology"
 )
 
@@ -45,7 +41,7 @@ func (b *builder) writeViews() {
 
 func listening(nodes []*Node) (addresses []string) {
 	for _, n := range nodes {
-		addresses = append(addresses, cmp.Or(n.listens, n.Addr))
+		addresses = append(addresses, n.Listens)
 	}
 	return addresses
 }
@@ -96,6 +92,5 @@ func (b *builder) writeView(path, identity string, f topology.File) {
 		f.AdminCa, f.AdminCert, f.AdminKey = ca, certificate, key
 		f.BranchCa, f.BranchCert, f.BranchKey = ca, certificate, key
 	}
-	text, err := yaml.Marshal(f)
-	b.fail(errors.Join(err, os.WriteFile(path, text, 0o600)))
+	b.fail(local.WriteRegionsFile(path, f))
 }

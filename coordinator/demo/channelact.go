@@ -18,7 +18,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lockstep-tx/lockstep/coordinator/bench/proc"
+	"github.com/lockstep-tx/lockstep/deploy/local"
 )
 
 const channelMerchant = "teahouse"
@@ -78,7 +78,7 @@ func (d *demo) payThroughChannel(ctx context.Context) error {
 
 func (d *demo) startChannels(ctx context.Context) error {
 	w := d.world
-	addrs, err := proc.FreeAddrs(2 * len(w.regions))
+	addrs, err := local.FreeAddrs(2 * len(w.regions))
 	if err != nil {
 		return err
 	}
@@ -87,24 +87,17 @@ func (d *demo) startChannels(ctx context.Context) error {
 	if g.publicKey, err = g.createKeys(); err != nil {
 		return err
 	}
-	p, err := start(d.cfg.Participants, g.path("simulator.log"), "simulate-channels", "--dir", g.dir, "--service", "http://"+g.public[0])
-	if err != nil {
+	simulator := w.Node("channels/simulator", local.Command{Program: "lockstep-participants", Args: []string{"simulate-channels", "--dir", g.dir, "--service", "http://" + g.public[0]}})
+	w.helpers = append(w.helpers, simulator)
+	if err := simulator.Launch(); err != nil {
 		return err
 	}
-	w.procs = append(w.procs, p)
-	return p.await(ctx, "simulator", func() bool { return strings.Contains(p.tail(), "ready") })
+	return simulator.Process().AwaitText(ctx, "ready", startLimit)
 }
 
 func (d *demo) setUpChannels(ctx context.Context) error {
-	g, w := d.world.gateways, d.world
-	var endpoints []string
-	for i, r := range w.regions {
-		endpoints = append(endpoints, r.name+"=http://"+g.private[i])
-	}
-	_, err := d.lockstep(ctx, "participant", "set", "gateway", "--context", w.context, "--placement", "replicated", "--account-field", "account", "--endpoint", strings.Join(endpoints, ","))
-	if err == nil {
-		_, err = g.call(ctx, http.MethodPut, d.home().shop+"/settings", object{"zone": "Asia/Shanghai", "channels": object{"wechat": object{"currencies": []string{"CNY"}}}})
-	}
+	g := d.world.gateways
+	_, err := g.call(ctx, http.MethodPut, d.home().shop+"/settings", object{"zone": "Asia/Shanghai", "channels": object{"wechat": object{"currencies": []string{"CNY"}}}})
 	if err == nil {
 		_, err = g.call(ctx, http.MethodPut, d.home().shop+"/merchants/"+channelMerchant, object{"currency": "CNY", "public_keys": []string{g.publicKey}, "fee": object{"basis_points": 60}})
 	}

@@ -4,6 +4,8 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+
+	"github.com/lockstep-tx/lockstep/deploy/local"
 )
 
 // chaos is the program that makes faults, in processes of its own: the product does not know it.
@@ -38,7 +40,7 @@ type linkCounters struct {
 
 // ask runs cut, heal or status.
 func (c *chaos) ask(ctx context.Context, what string) ([]linkCounters, error) {
-	out, err := output(ctx, c.program, what, "--control", c.control)
+	out, err := local.Output(ctx, c.program, what, "--control", c.control)
 	if err != nil {
 		return nil, err
 	}
@@ -57,7 +59,7 @@ type planted struct {
 
 // poke runs a statement that must change one row of a region's database.
 func (c *chaos) poke(ctx context.Context, r *region, statement string) error {
-	out, err := output(ctx, c.program, "poke", "--db", r.db, "--sql", statement)
+	out, err := local.Output(ctx, c.program, "poke", "--db", r.db, "--sql", statement)
 	if err == nil && out != "1 rows changed\n" {
 		err = fmt.Errorf("%s: %s", statement, out)
 	}

@@ -45,20 +45,19 @@ type Config struct {
 
 // demo is one run.
 type demo struct {
-	cfg      Config
-	console  *console
-	dir      string
-	start    time.Time
-	first    time.Duration // when the first payment was made
-	world    *world
-	shopAddr string
-	parts    *participants // the shop's
-	gate     *gate
-	payer    *payer
-	load     *load
-	watch    *watcher
-	drift    []*planted
-	loss     *loss // nil until a region is lost
+	cfg     Config
+	console *console
+	dir     string
+	start   time.Time
+	first   time.Duration // when the first payment was made
+	world   *world
+	parts   *participants // the shop's
+	gate    *gate
+	payer   *payer
+	load    *load
+	watch   *watcher
+	drift   []*planted
+	loss    *loss // nil until a region is lost
 	// Drift is looked for in what finished from apartSince, a little before the link was cut, to togetherAt, when the regions had
 	// caught up.
 	apartSince time.Time
@@ -175,7 +174,7 @@ func (d *demo) introduce() {
 	if d.cfg.Kafka != "" {
 		brokers = "Kafka at " + d.cfg.Kafka
 	}
-	d.act("Started regions %s on %s and %s, with a %d-member arbiter", strings.Join(d.world.names(), ", "), database, brokers, arbiterMembers)
+	d.act("Started regions %s on %s and %s, with a %d-member arbiter", strings.Join(d.world.Names(), ", "), database, brokers, arbiterMembers)
 	d.listConsoles()
 }
 

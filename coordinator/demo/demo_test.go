@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/bench/build"
+	"github.com/lockstep-tx/lockstep/deploy/local"
 )
 
 // programs builds the programs that the demo starts.
@@ -103,9 +104,7 @@ func TestDemo(t *testing.T) {
 		d.load.purchases = append(d.load.purchases, refused)
 		unwell("with a cent too much in a wallet, and drift that nobody repaired", d.end(ctx), "THE MONEY IS WRONG", "west: customer-03 has ¥10000.01", "west: buyer:{customer-03} differs", "refused was charged 1 times", "drift D06 of wallet-05 was found: true, repaired: false")
 		unwell("when something was found that nobody planted", d.matched([]finding{{Class: "D01", Region: "west", Gid: "g"}}), "found and not injected")
-		if err := d.home().coord.kill(); err != nil {
-			return err
-		}
+		d.home().coord.Kill()
 		unwell("without a coordinator", d.refuse(ctx), "was not refused but failed")
 		return nil
 	}); err != nil {
@@ -147,7 +146,7 @@ func keeps(ctx context.Context, d *demo, out *lines) error {
 		}
 		if command := paste.FindString(out.String()); command != "" && !pasted {
 			pasted = true
-			if said, err := output(ctx, "sh", "-c", command); err != nil || said != "1 rows changed\n" {
+			if said, err := local.Output(ctx, "sh", "-c", command); err != nil || said != "1 rows changed\n" {
 				return fmt.Errorf("the command to paste, %s: %q, %w", command, said, err)
 			}
 		}

@@ -2,7 +2,6 @@ package demo
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -11,6 +10,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/lockstep-tx/lockstep/coordinator/internal/control"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/dev"
 	"github.com/lockstep-tx/lockstep/region/failover"
 	"github.com/lockstep-tx/lockstep/region/survival"
 )
@@ -37,17 +37,15 @@ type loss struct {
 func (d *demo) protect(ctx context.Context) error {
 	before := time.Now()
 	for _, r := range d.world.regions {
-		if err := r.coord.end(); err != nil {
+		if err := r.coord.Stop(); err != nil {
 			return fmt.Errorf("stop the coordinator of %s: %w", r.name, err)
 		}
-		r.coord.args = append(r.coord.args, "--survive", "region", "--failback-after", "1s")
-		restarted, err := r.coord.again(ctx, d.cfg.Lockstep)
-		if err != nil {
+		r.coord.With("--survive", "region", "--failback-after", "1s")
+		if err := r.coord.Start(ctx); err != nil {
 			return err
 		}
-		r.coord = restarted
 	}
-	if err := d.home().awaitStatus(ctx, "the deployment is protected", isProtected); err != nil {
+	if err := d.home().awaitStatus(ctx, "the deployment is protected", dev.IsProtected); err != nil {
 		return err
 	}
 	d.watch.mark("", "protected", "the coordinators run with --survive region")
@@ -60,7 +58,7 @@ func (d *demo) loseRegion(ctx context.Context) error {
 	if err := d.until(ctx, loseAt); err != nil {
 		return err
 	}
-	from, member := d.world.regions[0], d.world.procs[0]
+	from := d.world.regions[0]
 	d.loss = &loss{region: from, heir: d.world.regions[1]}
 	owners, err := d.findHomes(ctx)
 	if err != nil {
@@ -69,11 +67,9 @@ func (d *demo) loseRegion(ctx context.Context) error {
 	for _, o := range owners {
 		d.loss.slots += btoi(o.Region == from.name)
 	}
-	pids := fmt.Sprintf("%s, arbiter member %d", from.pids(), member.pid())
+	pids := from.pids()
 	d.loss.killed = time.Now()
-	if err := errors.Join(from.kill(), member.kill()); err != nil {
-		return err
-	}
+	from.Kill()
 	d.watch.mark(from.name, "lost", "everything of %s is killed: %s", from.name, pids)
 	d.act("Lost region %s: killed all of its processes (%s)", from.name, pids)
 	return d.awaitFailover(ctx)
@@ -81,24 +77,11 @@ func (d *demo) loseRegion(ctx context.Context) error {
 
 // pids names a region's processes.
 func (r *region) pids() string {
-	parts := []string{fmt.Sprintf("coordinator %d", r.coord.pid())}
-	for i, p := range r.procs {
-		what := "broker"
-		if i == len(r.procs)-1 {
-			what = "payment service"
-		}
-		parts = append(parts, fmt.Sprintf("%s %d", what, p.pid()))
+	var parts []string
+	for _, n := range r.Nodes() {
+		parts = append(parts, fmt.Sprintf("%s %d", strings.TrimPrefix(n.Name, r.name+"/"), n.PID()))
 	}
 	return strings.Join(parts, ", ")
-}
-
-// kill ends all of a region's processes at once.
-func (r *region) kill() error {
-	var g errgroup.Group
-	for _, p := range append([]*process{r.coord.process}, r.procs...) {
-		g.Go(p.kill)
-	}
-	return g.Wait()
 }
 
 // awaitFailover repeats an order with the lost region's accounts until it is paid, and times the failover from the arbiter's record.
@@ -179,20 +162,15 @@ func (d *demo) goOn(ctx context.Context) error {
 
 // bringBack starts the lost region from its disks, and waits until it has rejoined.
 func (d *demo) bringBack(ctx context.Context) error {
-	l, member := d.loss, d.world.procs[0]
-	before := time.Now()
-	member, err := start(member.cmd.Path, member.log, member.cmd.Args[1:]...)
+	l, before := d.loss, time.Now()
+	err := d.world.StartRegion(ctx, l.region.Region)
 	if err != nil {
-		return err
-	}
-	d.world.procs[0] = member
-	if err := l.region.revive(ctx, d.cfg.Lockstep); err != nil {
 		return err
 	}
 	d.watch.mark(l.region.name, "return", "everything of %s starts again from its disks: %s", l.region.name, l.region.pids())
 	d.act("Restarted %s from its disks", l.region.name)
 	err = l.heir.awaitStatus(ctx, l.region.name+" has rejoined", func(s *control.Status) bool {
-		return isProtected(s) && s.Survival.Regions[l.region.name] == survival.Current.String()
+		return dev.IsProtected(s) && s.Survival.Regions[l.region.name] == survival.Current.String()
 	})
 	if err != nil {
 		return err
@@ -200,23 +178,6 @@ func (d *demo) bringBack(ctx context.Context) error {
 	d.watch.mark(l.region.name, "settled", "%s has every commit again", l.region.name)
 	d.act("Recovery took %.1f s and no command: %s has every commit again", time.Since(before).Seconds(), l.region.name)
 	return d.awaitFailback(ctx)
-}
-
-// revive starts all of a region's processes again.
-func (r *region) revive(ctx context.Context, lockstep string) (err error) {
-	for i, p := range r.procs {
-		if r.procs[i], err = start(p.cmd.Path, p.log, p.cmd.Args[1:]...); err != nil {
-			return err
-		}
-	}
-	if err := r.awaitShop(ctx); err != nil {
-		return err
-	}
-	c, err := r.coord.again(ctx, lockstep)
-	if err == nil {
-		r.coord = c
-	}
-	return err
 }
 
 // awaitFailback waits until the region has its slots back.

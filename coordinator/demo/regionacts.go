@@ -32,7 +32,7 @@ const (
 func (d *demo) owners(ctx context.Context) (*slot.Map, error) {
 	ctx, cancel := context.WithTimeout(ctx, startLimit)
 	defer cancel()
-	cli, err := etcdstore.Connect(ctx, etcdstore.Cluster{Endpoints: d.world.arbiter[:arbiterMembers]})
+	cli, err := etcdstore.Connect(ctx, etcdstore.Cluster{Endpoints: d.world.Topology(nil).Arbiter})
 	if err != nil {
 		return nil, err
 	}

@@ -88,18 +88,16 @@ func (d *demo) kill(ctx context.Context) error {
 		return fmt.Errorf("no confirm was sent within %v", startLimit)
 	}
 	home := d.home()
-	pid := home.coord.pid()
+	pid := home.coord.PID()
 	d.watch.mark(home.name, "kill", "coordinator %d killed between decision and confirm", pid)
-	if err := home.coord.kill(); err != nil {
-		return err
-	}
+	home.coord.Kill()
 	if err := <-answered; err == nil {
 		return errors.New("the client got an answer from a coordinator that was killed")
 	}
 	d.gate.open()
 	d.act("Killed the coordinator of %s with SIGKILL between a commit and its confirms", home.name)
 	before := time.Now()
-	if home.coord, err = home.coord.again(ctx, d.cfg.Lockstep); err != nil {
+	if err := home.coord.Start(ctx); err != nil {
 		return err
 	}
 	phase, err := d.ended(ctx, gid)
@@ -110,7 +108,7 @@ func (d *demo) kill(ctx context.Context) error {
 		return fmt.Errorf("the payment was decided commit and ended as %s", phase)
 	}
 	d.book(5, amount)
-	d.watch.mark(home.name, "start", "coordinator %d reads the decision back and confirms", home.coord.pid())
+	d.watch.mark(home.name, "start", "coordinator %d reads the decision back and confirms", home.coord.PID())
 	d.act("Restarted it: the payment completed after %.1f s", time.Since(before).Seconds())
 	return nil
 }

@@ -20,7 +20,7 @@ func (d *demo) writeTimeline(table string) (path string, err error) {
 	d.watch.mu.Lock()
 	defer d.watch.mu.Unlock()
 	data, err := json.Marshal(map[string]any{
-		"lanes": d.world.names(), "events": d.watch.events, "seconds": d.watch.seconds, "took": time.Since(d.start).Seconds(),
+		"lanes": d.world.Names(), "events": d.watch.events, "seconds": d.watch.seconds, "took": time.Since(d.start).Seconds(),
 	})
 	if err != nil {
 		return "", err

@@ -18,11 +18,11 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"syscall"
 	"testing"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/bench/build"
+	"github.com/lockstep-tx/lockstep/deploy/local"
 )
 
 // program is the coordinator's binary, built once.
@@ -273,36 +273,23 @@ func (h *move) run(args ...string) (string, int) {
 // serve starts a coordinator on its own etcd.
 func (h *move) serve() {
 	h.t.Helper()
-	dir := h.t.TempDir()
-	file := filepath.Join(dir, "addr.json")
-	var log bytes.Buffer
-	cmd := exec.Command(program, "serve", "--embedded", "--data-dir", h.t.TempDir(), "--addr-file", file,
-		"--http-addr", "127.0.0.1:0", "--grpc-addr", "127.0.0.1:0", "--admin-addr", "127.0.0.1:0")
-	cmd.Stdout, cmd.Stderr = &log, &log
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	if err := cmd.Start(); err != nil {
+	free, err := local.FreeAddrs(3)
+	if err != nil {
 		h.t.Fatal(err)
 	}
+	addr := local.Addresses{HTTP: free[0], GRPC: free[1], Admin: free[2]}
+	launcher := local.Deployment{Bin: filepath.Dir(program), Dir: h.t.TempDir(), Limit: 30 * time.Second}
+	node := launcher.Node("coordinator", local.Embedded(h.t.TempDir(), addr))
 	h.t.Cleanup(func() {
-		_ = cmd.Process.Kill() // it may be dead already
-		_ = cmd.Wait()
+		node.Kill()
 		if h.t.Failed() {
-			h.t.Logf("the coordinator said:\n%s", log.String())
+			log, err := os.ReadFile(node.Log())
+			h.t.Logf("the coordinator said (%v):\n%s", err, log)
 		}
 	})
-	var addr struct{ HTTP, Admin string }
-	h.eventually(30*time.Second, "the coordinator is ready", func() bool {
-		raw, err := os.ReadFile(file)
-		if err != nil || json.Unmarshal(raw, &addr) != nil {
-			return false
-		}
-		resp, err := http.Get("http://" + addr.Admin + "/readyz")
-		if err != nil {
-			return false
-		}
-		resp.Body.Close()
-		return resp.StatusCode == http.StatusOK
-	})
+	if err := node.Start(h.t.Context()); err != nil {
+		h.t.Fatal(err)
+	}
 	h.lockstep, h.admin = "http://"+addr.HTTP+"/api/dtmsvr", addr.Admin
 }
 

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/api/client"
+	"github.com/lockstep-tx/lockstep/deploy/local"
 )
 
 // restoreBeside restores the arbiter and east to new addresses, and starts them. The region's restore must print want.
@@ -28,13 +29,13 @@ func (d *deployment) restoreBeside(backups, want string, flags ...string) *deplo
 	noError(t, os.WriteFile(c.file, fmt.Appendf(nil, "arbiter: [%s]\nregions:\n"+region+region, a[0], "east", a[2], "http://"+a[3], a[4], "west", a[5], "http://"+a[6], a[7]), 0o600))
 	member := []string{"--name", "a", "--data-dir", filepath.Join(c.dir, "arbiter"), "--cluster", "a=" + a[1]}
 	runCLI(t, 0, "", slices.Concat([]string{"backup", "restore", "arbiter", backups + "/arbiter"}, member, flags)...)
-	startChild(t, filepath.Join(c.dir, "arbiter.log"), program, slices.Concat([]string{"arbiter", "--client", a[0], "--peer", a[1]}, member)...)
+	startServer(t, filepath.Join(c.dir, "arbiter.log"), local.Arbiter(filepath.Join(c.dir, "arbiter"), local.Member{Name: "a", Client: a[0], Peer: a[1]}))
 	east := &coordinator{t: t, dir: t.TempDir(), args: []string{"--embedded", "--data-dir", t.TempDir(), "--region", "east", "--regions-file", c.file}}
 	east.addr.GRPC, east.addr.Admin, east.addr.HTTP = a[2], a[3], a[9]
 	c.coord = map[string]*coordinator{"east": east}
 	runCLI(t, 0, want, c.backupArgs("restore", backups+"/east", "east", append(flags, "--no-survivors")...)...)
-	startChild(t, filepath.Join(c.dir, "broker.log"), program, "broker", "--data-dir", filepath.Join(c.dir, "broker"), "--listen", a[4])
-	startChild(t, filepath.Join(c.dir, "wallet.log"), d.purse["east"].cmd.Path, "wallet", "--db", "sqlite:"+filepath.Join(c.dir, "east.db"), "--listen", a[8])
+	startServer(t, filepath.Join(c.dir, "broker.log"), local.Broker(filepath.Join(c.dir, "broker"), a[4]))
+	startServer(t, filepath.Join(c.dir, "wallet.log"), local.Participants("wallet", "sqlite:"+filepath.Join(c.dir, "east.db"), a[8]))
 	t.Cleanup(east.kill)
 	east.restart()
 	c.region(0, "", "restored", "--without", "west")

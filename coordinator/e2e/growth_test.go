@@ -18,6 +18,7 @@ import (
 
 	"github.com/segmentio/kafka-go"
 
+	"github.com/lockstep-tx/lockstep/deploy/local"
 	"github.com/lockstep-tx/lockstep/participants/payment"
 	"github.com/lockstep-tx/lockstep/participants/payment/apitest"
 	"github.com/lockstep-tx/lockstep/participants/sqldb"
@@ -135,12 +136,11 @@ func TestASingleRegionServiceIsImportedAndGrowsIntoTwoRegions(t *testing.T) {
 
 	text, err := os.ReadFile(file)
 	noError(t, errors.Join(err, os.WriteFile(file, fmt.Appendf(text, "  west: {grpc: [%q], admin: [%q], kafka: [%q]}\n", a[5], "http://"+a[6], a[7]), 0o600)))
-	startChild(t, filepath.Join(dir, "broker.log"), program, "broker", "--data-dir", filepath.Join(dir, "broker"), "--listen", a[7])
+	startServer(t, filepath.Join(dir, "broker.log"), local.Broker(filepath.Join(dir, "broker"), a[7]))
 	_, west := startPayments(t, a[8], "/healthz", "payments", "--coordinator", a[5], "--db", "sqlite:"+filepath.Join(dir, "west"), "--gateway-listen", a[9])
 	add := startChild(t, filepath.Join(dir, "add.log"), program, "region", "add", "west", "--context", file, "--endpoint", "payments="+west.base, "--endpoint", "gateway=http://"+a[9])
 	eventually(t, time.Minute, "west is registered", func() bool { return regexp.MustCompile("start its coordinators|lockstep:").MatchString(add.text()) })
-	startChild(t, filepath.Join(dir, "west.log"), program, "serve", "--embedded", "--region", "west", "--regions-file", file, "--data-dir", filepath.Join(dir, "coordinator"),
-		"--grpc-addr", a[5], "--admin-addr", a[6], "--http-addr", a[10])
+	startServer(t, filepath.Join(dir, "west.log"), local.Embedded(filepath.Join(dir, "coordinator"), local.Addresses{GRPC: a[5], Admin: a[6], HTTP: a[10]}).InRegion("west", file))
 	if add.ended(3*time.Minute) != 0 {
 		t.Fatal(add.text())
 	}

@@ -17,6 +17,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/api/client"
 	"github.com/lockstep-tx/lockstep/coordinator/bench/build"
+	"github.com/lockstep-tx/lockstep/deploy/local"
 )
 
 // program is the coordinator's binary, built once.
@@ -39,11 +40,11 @@ type coordinator struct {
 	t    *testing.T
 	args []string
 	dir  string
-	addr struct{ HTTP, GRPC, Admin string }
+	addr local.Addresses
 
 	mu   sync.Mutex
 	cmd  *exec.Cmd
-	done chan struct{}
+	done <-chan struct{}
 }
 
 // start starts a coordinator and waits until it is ready. Ports stay the same over restarts.
@@ -66,23 +67,11 @@ func embedded(t *testing.T, extra ...string) *coordinator {
 // launch starts the process; the channel is closed when it has ended.
 func (c *coordinator) launch(addrFile string) <-chan struct{} {
 	c.t.Helper()
-	log, err := os.OpenFile(filepath.Join(c.dir, "log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	defer log.Close()
-	cmd := exec.Command(program, append([]string{"serve", "--http-addr", c.addr.HTTP, "--grpc-addr", c.addr.GRPC, "--admin-addr", c.addr.Admin, "--addr-file", addrFile}, c.args...)...)
-	cmd.Stdout, cmd.Stderr = log, log
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	if err := cmd.Start(); err != nil {
-		c.t.Fatal(err)
-	}
-	done := make(chan struct{})
-	go func() { _ = cmd.Wait(); close(done) }()
+	p := spawn(c.t, filepath.Join(c.dir, "log"), program, local.Coordinator(c.addr).With("--addr-file", addrFile).With(c.args...).Args)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.cmd, c.done = cmd, done
-	return done
+	c.cmd, c.done = p.Cmd, p.Done()
+	return c.done
 }
 
 func (c *coordinator) restart() {

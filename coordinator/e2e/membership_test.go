@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/deploy/local"
 	"github.com/lockstep-tx/lockstep/region/journal"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
@@ -25,8 +26,8 @@ func (d *deployment) describeRegion(name string) (startServices func()) {
 	d.t.Cleanup(c.kill)
 	d.coord[name], d.wallet[name] = c, "http://"+a[3]
 	return func() {
-		d.broker[name] = startChild(d.t, filepath.Join(d.dir, "broker-"+name), program, "broker", "--data-dir", filepath.Join(d.dir, "b"+name), "--listen", a[2])
-		d.purse[name] = startChild(d.t, filepath.Join(d.dir, "wallet-"+name), d.purse["east"].cmd.Path, "wallet", "--db", "sqlite:"+filepath.Join(d.dir, name+".db"), "--listen", a[3])
+		d.broker[name] = startServer(d.t, filepath.Join(d.dir, "broker-"+name), local.Broker(filepath.Join(d.dir, "b"+name), a[2]))
+		d.purse[name] = startServer(d.t, filepath.Join(d.dir, "wallet-"+name), local.Participants("wallet", "sqlite:"+filepath.Join(d.dir, name+".db"), a[3]))
 		eventually(d.t, time.Minute, "the wallet answers", func() bool {
 			resp, err := http.Get(d.wallet[name] + "/healthz")
 			return err == nil && resp.Body.Close() == nil

@@ -11,7 +11,6 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
-	"syscall"
 	"testing"
 	"time"
 
@@ -27,7 +26,7 @@ type shop struct {
 	log  string
 	mu   sync.Mutex
 	cmd  *exec.Cmd
-	done chan struct{}
+	done <-chan struct{}
 
 	document func() (*apitest.Document, error)
 }
@@ -60,38 +59,11 @@ func (s *shop) restart() {
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	log, err := os.OpenFile(s.log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
-	if err != nil {
-		s.t.Fatal(err)
-	}
-	defer log.Close()
-	cmd := exec.Command(bin, s.args...)
-	cmd.Stdout, cmd.Stderr = log, log
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	if err := cmd.Start(); err != nil {
-		s.t.Fatal(err)
-	}
-	done := make(chan struct{})
-	go func() { _ = cmd.Wait(); close(done) }()
+	p := spawn(s.t, s.log, bin, s.args)
 	s.mu.Lock()
-	s.cmd, s.done = cmd, done
+	s.cmd, s.done = p.Cmd, p.Done()
 	s.mu.Unlock()
-	serving := false
-	defer func() {
-		if !serving {
-			text, err := os.ReadFile(s.log)
-			s.t.Logf("%v (%v):\n%s", s.args, err, tail(string(text)))
-		}
-	}()
-	eventually(s.t, 2*time.Minute, "the participants serve", func() bool {
-		resp, err := http.Get(s.base + "/healthz")
-		if err != nil {
-			return false
-		}
-		resp.Body.Close()
-		serving = resp.StatusCode == http.StatusOK
-		return serving
-	})
+	noError(s.t, p.AwaitHTTP(s.t.Context(), s.base+"/healthz", 2*time.Minute))
 }
 
 func (s *shop) kill() {

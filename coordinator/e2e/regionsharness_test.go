@@ -24,7 +24,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/api/apipb"
 	"github.com/lockstep-tx/lockstep/coordinator/api/client"
-	"github.com/lockstep-tx/lockstep/coordinator/bench/proc"
+	"github.com/lockstep-tx/lockstep/deploy/local"
 	"github.com/lockstep-tx/lockstep/participants/ledger"
 	"github.com/lockstep-tx/lockstep/region/arbiter"
 	"github.com/lockstep-tx/lockstep/region/slot"
@@ -35,25 +35,26 @@ type child struct {
 	t    *testing.T
 	log  string
 	cmd  *exec.Cmd
-	done chan struct{}
+	done <-chan struct{}
 }
 
 func startChild(t *testing.T, log, bin string, args ...string) *child {
 	t.Helper()
-	f, err := os.OpenFile(log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer f.Close()
-	c := &child{t: t, log: log, cmd: exec.Command(bin, args...), done: make(chan struct{})}
-	c.cmd.Stdout, c.cmd.Stderr = f, f
-	c.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	if err := c.cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	go func() { _ = c.cmd.Wait(); close(c.done) }()
-	t.Cleanup(c.kill)
-	return c
+	p := spawn(t, log, bin, args)
+	t.Cleanup(p.Kill)
+	return &child{t: t, log: log, cmd: p.Cmd, done: p.Done()}
+}
+
+func spawn(t *testing.T, log, bin string, args []string) *local.Process {
+	t.Helper()
+	p, err := local.Start(local.Spec{Name: filepath.Base(bin), Path: bin, Args: args, Log: log})
+	noError(t, err)
+	return p
+}
+
+func startServer(t *testing.T, log string, c local.Command) *child {
+	t.Helper()
+	return startChild(t, log, filepath.Join(filepath.Dir(program), c.Program), c.Args...)
 }
 
 func (c *child) kill() {
@@ -88,7 +89,7 @@ func (c *child) text() string {
 
 func freeAddrs(t *testing.T, n int) []string {
 	t.Helper()
-	out, err := proc.FreeAddrs(n)
+	out, err := local.FreeAddrs(n)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -151,10 +152,10 @@ func deployOn(t *testing.T, names []string, through func(addr string) string, st
 	d.file = filepath.Join(d.dir, "regions.yaml")
 	const arbiters = 3
 	a := freeAddrs(t, 2*arbiters+5*len(names))
-	var cluster []string
+	var cluster []local.Member
 	for i := range arbiters {
 		d.at = append(d.at, a[2*i])
-		cluster = append(cluster, fmt.Sprintf("m%d=%s", i, a[2*i+1]))
+		cluster = append(cluster, local.Member{Name: fmt.Sprint("m", i), Client: a[2*i], Peer: a[2*i+1]})
 	}
 	text := fmt.Sprintf("arbiter: [%s]\nregions:\n", strings.Join(d.at, ", "))
 	for i, r := range names {
@@ -164,14 +165,12 @@ func deployOn(t *testing.T, names []string, through func(addr string) string, st
 	if err := os.WriteFile(d.file, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	for i := range arbiters {
-		name := fmt.Sprint("m", i)
-		d.members = append(d.members, startChild(t, filepath.Join(d.dir, "arbiter-"+name), program, "arbiter", "--name", name, "--data-dir", filepath.Join(d.dir, name),
-			"--client", a[2*i], "--peer", a[2*i+1], "--cluster", strings.Join(cluster, ",")))
+	for _, m := range cluster {
+		d.members = append(d.members, startServer(t, filepath.Join(d.dir, "arbiter-"+m.Name), local.Arbiter(filepath.Join(d.dir, m.Name), m, cluster...)))
 	}
 	for i, r := range names {
 		p := a[2*arbiters+5*i:]
-		d.broker[r] = startChild(t, filepath.Join(d.dir, "broker-"+r), program, "broker", "--data-dir", filepath.Join(d.dir, "b"+r), "--listen", p[2])
+		d.broker[r] = startServer(t, filepath.Join(d.dir, "broker-"+r), local.Broker(filepath.Join(d.dir, "b"+r), p[2]))
 		d.purse[r] = startChild(t, filepath.Join(d.dir, "wallet-"+r), shopBin, slices.Concat([]string{"wallet"}, or(databases[r], "--db", "sqlite:"+filepath.Join(d.dir, r+".db")), []string{"--listen", p[3]})...)
 		d.wallet[r] = "http://" + p[3]
 	}

@@ -27,6 +27,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/api/client"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/testproxy"
+	"github.com/lockstep-tx/lockstep/deploy/local"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
@@ -116,8 +117,8 @@ func newSecured(t *testing.T) *secured {
 	d.issue("arbiter", "arbiter")
 	d.issue("wallet", "wallet")
 	a := freeAddrs(t, 2+4*len(regionNames))
-	startChild(t, d.path("arbiter.log"), program, "arbiter", "--name", "a", "--data-dir", d.path("arbiter"), "--client", a[0], "--peer", a[1], "--cluster", "a="+a[1],
-		"--tls-cert", d.path("arbiter.crt"), "--tls-key", d.path("arbiter.key"), "--tls-ca", d.path("ca.crt"))
+	startServer(t, d.path("arbiter.log"), local.Arbiter(d.path("arbiter"), local.Member{Name: "a", Client: a[0], Peer: a[1]}).
+		With("--tls-cert", d.path("arbiter.crt"), "--tls-key", d.path("arbiter.key"), "--tls-ca", d.path("ca.crt")))
 	d.places = fmt.Sprintf("arbiter: [%q]\nregions:\n", a[0])
 	for i, r := range regionNames {
 		p := a[2+4*i:]
@@ -126,7 +127,7 @@ func newSecured(t *testing.T) *secured {
 		t.Cleanup(c.kill)
 		d.coord[r] = c
 		d.places += fmt.Sprintf("  %s: {grpc: [%q], admin: [%q], kafka: [%q]}\n", r, p[0], "https://"+p[1], p[2])
-		startChild(t, d.path("broker-"+r), program, "broker", "--data-dir", d.path("b"+r), "--listen", p[2])
+		startServer(t, d.path("broker-"+r), local.Broker(d.path("b"+r), p[2]))
 		d.openWallet(r, p[3])
 	}
 	d.write("")

@@ -12,14 +12,12 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
-	"sync"
 	"syscall"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/bench/proc"
+	"github.com/lockstep-tx/lockstep/deploy/local"
 )
-
-const readyLimit = 60 * time.Second
 
 // Config of a bed.
 type Config struct {
@@ -47,18 +45,11 @@ type Region struct {
 	// Noop and PlainGRPC are those of Config.Idle.
 	Noop, PlainGRPC string
 
-	core int
-	own  []*proc.Process // what dies with it
+	own local.Region // what dies with it
 }
 
 // Kill ends everything of the region at once; an Apache Kafka that was given is not the bed's.
-func (r *Region) Kill() {
-	var all sync.WaitGroup
-	for _, p := range r.own {
-		all.Go(p.Kill)
-	}
-	all.Wait()
-}
+func (r *Region) Kill() { r.own.Kill() }
 
 // Bed is the two regions, east and west.
 type Bed struct {
@@ -68,10 +59,11 @@ type Bed struct {
 	// Preferred says that each region's own Kafka runs before what it shares a core with (nice -10, which wants the right to).
 	Preferred bool
 
-	o      Config
-	dir    string
-	failed bool // it has not come up: the logs say why
-	undo   []func() error
+	launcher *local.Deployment
+	o        Config
+	dir      string
+	failed   bool // it has not come up: the logs say why
+	undo     []func() error
 }
 
 // New starts a bed. The caller closes it, also after an error.
@@ -91,32 +83,6 @@ func (b *Bed) Close() {
 			fmt.Fprintln(os.Stderr, "bench: clean up:", err)
 		}
 	}
-}
-
-// start starts a program of bin/ on a core; -1 is any.
-func (b *Bed) start(name string, core int, program string, args ...string) (*proc.Process, error) {
-	path := filepath.Join(b.o.Bin, program)
-	if core >= 0 {
-		taskset, err := exec.LookPath("taskset")
-		if err != nil {
-			return nil, fmt.Errorf("each region is to have a core of its own: %w", err)
-		}
-		path, args = taskset, append([]string{"-c", strconv.Itoa(core), path}, args...)
-	}
-	p, err := proc.Start(proc.Spec{Name: name, Path: path, Args: args, Dir: b.dir})
-	if err == nil {
-		b.defers(p.Stop)
-	}
-	return p, err
-}
-
-// startOf starts a program of a region's, on its core.
-func (b *Bed) startOf(r *Region, name, program string, args ...string) (*proc.Process, error) {
-	p, err := b.start(name, r.core, program, args...)
-	if err == nil {
-		r.own = append(r.own, p)
-	}
-	return p, err
 }
 
 // listener is the process that listens at an address.
@@ -209,152 +175,103 @@ func (b *Bed) open(ctx context.Context) (err error) {
 		return err
 	}
 	next := func() string { s := a[0]; a = a[1:]; return s }
-	client, peer := next(), next()
-	if _, err := b.start("arbiter", -1, "lockstep", "arbiter", "--name", "a", "--data-dir", filepath.Join(b.dir, "arbiter"), "--client", client, "--peer", peer, "--cluster", "a="+peer); err != nil {
+	d := &local.Deployment{Bin: b.o.Bin, Dir: b.dir, WorkDir: b.dir, CoordinatorsFirst: true}
+	b.launcher = d
+	b.defers(d.Stop)
+	d.Arbiter = d.Members(local.Member{Name: "arbiter", Client: next(), Peer: next()})
+	if b.Arbiter, err = b.link(d.Arbiter[0].Addr); err != nil {
 		return err
 	}
-	arbiter, err := b.link(client)
+	wallet := local.Participant{Name: "wallet", AccountField: "account"}
+	for core, name := range []string{"east", "west"} {
+		if err := b.planRegion(name, core, next); err != nil {
+			return err
+		}
+		wallet.Endpoints = append(wallet.Endpoints, name+"="+b.Regions[core].Wallet)
+	}
+	if err := b.files(ctx, next); err != nil {
+		return err
+	}
+	d.File, d.Participants = b.Regions[0].File, []local.Participant{wallet}
+	return d.Start(ctx)
+}
+
+// planRegion describes a region whose processes all run on one core.
+func (b *Bed) planRegion(name string, core int, next func() string) error {
+	dir, wallet, level := filepath.Join(b.dir, name), next(), "--log-level=warn"
+	if b.o.Keep {
+		level = "--log-level=info"
+	}
+	r := &Region{Name: name, File: dir + ".yaml", GRPC: next(), Admin: next(), Wallet: "http://" + wallet, Journal: "sqlite:" + filepath.Join(dir, "coordinator", "data", "journal.db")}
+	b.Regions[core] = r
+	own, err := b.launcher.AddRegion(name, local.Addresses{HTTP: "127.0.0.1:0", GRPC: r.GRPC, Admin: r.Admin}, next(), r.File, level)
 	if err != nil {
 		return err
 	}
-	b.Arbiter = arbiter
-	kafka := strings.Split(b.o.Brokers, ",")
-	for i, name := range []string{"east", "west"} {
-		r := &Region{Name: name, core: i, GRPC: next(), Admin: next()}
-		b.Regions[i] = r
-		if b.o.Kafka == "embedded" {
-			addr := next()
-			p, err := b.startOf(r, "broker-"+name, "lockstep", "broker", "--data-dir", filepath.Join(b.dir, "broker-"+name), "--listen", addr)
-			if err != nil {
-				return err
-			}
-			if err := p.AwaitTCP(ctx, addr, readyLimit); err != nil {
-				return err
-			}
-			kafka = append(kafka[:i], addr)
-		}
-		if b.o.Kafka != "embedded" && len(kafka) == 2 {
-			if err := pin(kafka[i], r.core); err != nil {
-				return err
-			}
-			err := prefer(kafka[i])
-			if err != nil && !errors.Is(err, os.ErrPermission) {
-				return err
-			}
-			b.Preferred = err == nil
-		}
-		if !b.o.Idle {
-			continue
-		}
-		r.Noop = next()
-		p, err := b.startOf(r, "participants-"+name, "bench-participants", "-http-addr", r.Noop, "-grpc-addr", next())
-		if err != nil {
-			return err
-		}
-		if err := p.AwaitHTTP(ctx, "http://"+r.Noop+"/counts", readyLimit); err != nil {
-			return err
-		}
+	services := map[string]local.Command{"wallet": local.Participants("wallet", "sqlite:"+filepath.Join(dir, "wallet.db"), wallet)}
+	if b.o.Idle {
+		r.Noop, r.PlainGRPC = next(), next()
+		services["participants"] = local.Command{Program: "bench-participants", Args: []string{"-http-addr", r.Noop, "-grpc-addr", next()}, Ready: "http://" + r.Noop + "/counts"}
+		services["plain"] = local.Embedded(filepath.Join(dir, "plain"), local.Addresses{HTTP: "127.0.0.1:0", GRPC: r.PlainGRPC, Admin: next()}).With(level)
 	}
-	if len(kafka) < 2 {
-		kafka = append(kafka, kafka[0])
+	for service, command := range services {
+		own.Services = append(own.Services, &local.Service{Node: b.launcher.Node(name+"/"+service, command)})
 	}
-	if err := b.files(arbiter, kafka, next); err != nil {
-		return err
+	for _, n := range own.Nodes() {
+		n.Spec.Path, n.Spec.Args = "taskset", append([]string{"-c", strconv.Itoa(core), n.Spec.Path}, n.Spec.Args...)
 	}
-	return b.coordinators(ctx, next)
+	if b.o.Kafka != "embedded" {
+		own.Broker = nil
+		own.Kafka, err = b.givenKafka(core)
+	}
+	r.own = *own
+	return err
+}
+
+// givenKafka returns a region's Apache Kafka. If the region has its own, that moves to its core.
+func (b *Bed) givenKafka(core int) (string, error) {
+	all := strings.Split(b.o.Brokers, ",")
+	addr := all[min(core, len(all)-1)]
+	if len(all) != 2 {
+		return addr, nil
+	}
+	if err := pin(addr, core); err != nil {
+		return "", err
+	}
+	err := prefer(addr)
+	b.Preferred = err == nil
+	if errors.Is(err, os.ErrPermission) {
+		return addr, nil
+	}
+	return addr, err
 }
 
 // files writes each region's view. Kafka names its own address to who asks, so that a proxy has to replace it. One partition is
 // what one coordinator per region needs: each further one costs requests to Kafka of its own.
-func (b *Bed) files(arbiter string, kafka []string, next func() string) error {
-	var routes []string
-	for i, r := range b.Regions {
-		text := fmt.Sprintf("arbiter: [%q]\npartitions: 1\nregions:\n", arbiter)
-		for k, of := range b.Regions {
-			grpc, admin, broker := of.GRPC, of.Admin, kafka[k]
-			if i != k {
-				var err error
-				if grpc, err = b.link(of.GRPC); err != nil {
-					return err
-				}
-				if admin, err = b.link(of.Admin); err != nil {
-					return err
-				}
-				far, err := b.link(broker)
-				if err != nil {
-					return err
-				}
-				broker = next()
-				routes = append(routes, "--route", fmt.Sprintf("%s-%s/kafka=%s>%s", r.Name, of.Name, broker, far))
-			}
-			text += fmt.Sprintf("  %s: {grpc: [%q], admin: [%q], kafka: [%q]}\n", of.Name, grpc, "http://"+admin, broker)
-		}
-		r.File = filepath.Join(b.dir, r.Name+".yaml")
-		if err := os.WriteFile(r.File, []byte(text), 0o600); err != nil {
-			return err
-		}
-	}
-	_, err := b.start("links", -1, "lockstep-chaos", append([]string{"proxy", "--control", next()}, routes...)...)
-	return err
-}
-
-func (b *Bed) coordinators(ctx context.Context, next func() string) error {
-	until := time.Now().Add(readyLimit)
-	for {
-		out, err := b.Tool(ctx, "region", "init", "--context", b.Regions[0].File)
-		if err == nil {
-			break
-		}
-		if time.Now().After(until) {
-			return fmt.Errorf("region init: %w\n%s", err, out)
-		}
-		time.Sleep(200 * time.Millisecond)
-	}
-	level := "warn"
-	if b.o.Keep {
-		level = "info"
-	}
+func (b *Bed) files(ctx context.Context, next func() string) (err error) {
+	control := next()
+	proxy := b.launcher.Node("links", local.Command{Program: "lockstep-chaos", Args: []string{"proxy", "--control", control}, Addr: control})
 	for _, r := range b.Regions {
-		plainAdmin := next()
-		r.Journal = "sqlite:" + filepath.Join(b.dir, "coordinator-"+r.Name, "journal.db")
-		started := map[string][]string{"coordinator-" + r.Name: {"--grpc-addr", r.GRPC, "--admin-addr", r.Admin, "--region", r.Name, "--regions-file", r.File}}
-		if b.o.Idle {
-			r.PlainGRPC = next()
-			started["plain-"+r.Name] = []string{"--grpc-addr", r.PlainGRPC, "--admin-addr", plainAdmin}
-		}
-		for name, args := range started {
-			args = append([]string{"serve", "--embedded", "--data-dir", filepath.Join(b.dir, name), "--http-addr", "127.0.0.1:0", "--log-level", level}, args...)
-			p, err := b.startOf(r, name, "lockstep", args...)
-			if err != nil {
-				return err
+		view := b.launcher.Topology(func(to, kind, addr string) string {
+			if to == r.Name {
+				return addr
 			}
-			admin := r.Admin
-			if strings.HasPrefix(name, "plain") {
-				admin = plainAdmin
+			far, linkErr := b.link(addr)
+			err = errors.Join(err, linkErr)
+			if kind != "kafka" {
+				return far
 			}
-			if err := p.AwaitHTTP(ctx, "http://"+admin+"/readyz", readyLimit); err != nil {
-				return err
-			}
-		}
-	}
-	var endpoints []string
-	for _, r := range b.Regions {
-		addr := next()
-		p, err := b.startOf(r, "wallet-"+r.Name, "lockstep-participants", "wallet", "--db", "sqlite:"+filepath.Join(b.dir, "wallet-"+r.Name+".db"), "--listen", addr)
-		if err != nil {
+			front := next()
+			proxy.With("--route", fmt.Sprintf("%s-%s/kafka=%s>%s", r.Name, to, front, far))
+			return front
+		})
+		view.Arbiter, view.Partitions = []string{b.Arbiter}, 1
+		if err := errors.Join(err, local.WriteRegionsFile(r.File, view)); err != nil {
 			return err
 		}
-		if err := p.AwaitHTTP(ctx, "http://"+addr+"/healthz", readyLimit); err != nil {
-			return err
-		}
-		r.Wallet = "http://" + addr
-		endpoints = append(endpoints, r.Name+"="+r.Wallet)
 	}
-	out, err := b.Tool(ctx, "participant", "set", "wallet", "--context", b.Regions[0].File, "--endpoint", strings.Join(endpoints, ","), "--account-field", "account")
-	if err != nil {
-		return fmt.Errorf("participant set: %w\n%s", err, out)
-	}
-	return nil
+	b.defers(proxy.Close)
+	return proxy.Start(ctx)
 }
 
 // Tool runs lockstep to its end.

@@ -1,14 +1,11 @@
 package proc
 
 import (
-	"bufio"
-	"bytes"
+	"cmp"
 	"fmt"
-	"os"
-	"path/filepath"
-	"strconv"
-	"strings"
 	"time"
+
+	"github.com/prometheus/procfs"
 )
 
 // ticksPerSecond is USER_HZ, the unit of the times in /proc/PID/stat: 100 on every Linux that Go runs on.
@@ -32,12 +29,19 @@ func (u Usage) Add(v Usage) Usage {
 
 // ReadUsage reads the usage of one process, its children not included.
 func ReadUsage(pid int) (Usage, error) {
-	st, err := readStat(pid)
+	own, _, err := readUsage(pid)
+	return own, err
+}
+
+// readUsage also returns the CPU time of the children that the process has waited for.
+func readUsage(pid int) (own Usage, children time.Duration, _ error) {
+	p, err := procfs.NewProc(pid)
 	if err != nil {
-		return Usage{}, err
+		return Usage{}, 0, err
 	}
-	w, err := writtenBytes(pid)
-	return Usage{CPU: ticks(st.utime + st.stime), WrittenBytes: w}, err
+	stat, statErr := p.Stat()
+	io, err := p.IO()
+	return Usage{CPU: ticks(int(stat.UTime + stat.STime)), WrittenBytes: int64(io.WriteBytes)}, ticks(stat.CUTime + stat.CSTime), cmp.Or(statErr, err)
 }
 
 // ReadTreeUsage reads the usage of a process, its living descendants and those it has already waited for (their times
@@ -45,28 +49,22 @@ func ReadUsage(pid int) (Usage, error) {
 // while a database server starts and ends its workers.
 func ReadTreeUsage(pid int) (Usage, error) {
 	children := map[int][]int{}
-	dirs, err := filepath.Glob("/proc/[0-9]*")
+	all, err := procfs.AllProcs()
 	if err != nil {
 		return Usage{}, err
 	}
-	for _, d := range dirs {
-		if id, err := strconv.Atoi(filepath.Base(d)); err == nil {
-			if st, err := readStat(id); err == nil {
-				children[st.ppid] = append(children[st.ppid], id)
-			}
+	for _, p := range all {
+		if stat, err := p.Stat(); err == nil { // Otherwise it has ended.
+			children[stat.PPID] = append(children[stat.PPID], p.PID)
 		}
 	}
 	var sum func(pid int) (Usage, error)
 	sum = func(pid int) (Usage, error) {
-		st, err := readStat(pid)
+		u, ended, err := readUsage(pid)
 		if err != nil {
 			return Usage{}, err
 		}
-		w, err := writtenBytes(pid)
-		if err != nil {
-			return Usage{}, err
-		}
-		u := Usage{CPU: ticks(st.utime + st.stime + st.cutime + st.cstime), WrittenBytes: w}
+		u.CPU += ended
 		for _, c := range children[pid] {
 			if cu, err := sum(c); err == nil { // a child may just have ended; then its parent has its figures
 				u = u.Add(cu)
@@ -79,49 +77,15 @@ func ReadTreeUsage(pid int) (Usage, error) {
 
 // PeakRSSBytes returns the largest resident set the process ever had (VmHWM).
 func PeakRSSBytes(pid int) (int64, error) {
-	f, err := os.Open(fmt.Sprintf("/proc/%d/status", pid))
+	p, err := procfs.NewProc(pid)
 	if err != nil {
 		return 0, err
 	}
-	defer f.Close()
-	sc := bufio.NewScanner(f)
-	for sc.Scan() {
-		if rest, ok := strings.CutPrefix(sc.Text(), "VmHWM:"); ok {
-			kb, err := strconv.ParseInt(strings.TrimSuffix(strings.TrimSpace(rest), " kB"), 10, 64)
-			return kb << 10, err
-		}
+	status, err := p.NewStatus()
+	if err == nil && status.VmHWM == 0 {
+		return 0, fmt.Errorf("no VmHWM in /proc/%d/status", pid)
 	}
-	return 0, fmt.Errorf("no VmHWM in /proc/%d/status", pid)
+	return int64(status.VmHWM), err
 }
-
-type stat struct{ ppid, utime, stime, cutime, cstime int }
 
 func ticks(n int) time.Duration { return time.Duration(n) * time.Second / ticksPerSecond }
-
-func readStat(pid int) (stat, error) {
-	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
-	if err != nil {
-		return stat{}, err
-	}
-	// The command's name stands in parentheses and may hold anything; the fields after it are plain.
-	i := bytes.LastIndexByte(b, ')')
-	f := strings.Fields(string(b[i+1:]))
-	if i < 0 || len(f) < 15 {
-		return stat{}, fmt.Errorf("/proc/%d/stat: %q", pid, b)
-	}
-	at := func(field int) int { n, _ := strconv.Atoi(f[field-3]); return n } // fields counted from 1 as in proc(5)
-	return stat{ppid: at(4), utime: at(14), stime: at(15), cutime: at(16), cstime: at(17)}, nil
-}
-
-func writtenBytes(pid int) (int64, error) {
-	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/io", pid))
-	if err != nil {
-		return 0, err
-	}
-	for line := range strings.Lines(string(b)) {
-		if rest, ok := strings.CutPrefix(line, "write_bytes:"); ok {
-			return strconv.ParseInt(strings.TrimSpace(rest), 10, 64)
-		}
-	}
-	return 0, fmt.Errorf("no write_bytes in /proc/%d/io", pid)
-}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/bench/peer"
 	"github.com/lockstep-tx/lockstep/coordinator/bench/proc"
+	"github.com/lockstep-tx/lockstep/deploy/local"
 )
 
 // The contenders' names.
@@ -109,10 +110,7 @@ func (r *Rig) startLockstep(ctx context.Context, dir string) (*Contender, error)
 	c := &Contender{
 		Name: Lockstep, HTTPBase: "http://" + addrs[0] + "/api/dtmsvr", GRPCAddr: addrs[1], AdminAddr: addrs[2],
 	}
-	args := append([]string{
-		"serve", "--embedded", "--data-dir", filepath.Join(dir, "data"),
-		"--http-addr", addrs[0], "--grpc-addr", addrs[1], "--admin-addr", addrs[2],
-	}, r.LockstepArgs...)
+	args := local.Embedded(filepath.Join(dir, "data"), local.Addresses{HTTP: addrs[0], GRPC: addrs[1], Admin: addrs[2]}).With(r.LockstepArgs...).Args
 	c.restart = func(ctx context.Context) (*proc.Process, error) {
 		p, err := r.start(proc.Spec{Name: Lockstep, Path: r.bin("lockstep"), Args: args, Dir: dir})
 		if err != nil {

@@ -6,7 +6,7 @@ import (
 	"os"
 	"strings"
 
-	"github.com/lockstep-tx/lockstep/coordinator/demo"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/dev"
 )
 
 type devCmd struct {
@@ -30,7 +30,7 @@ func (c *devUpCmd) Run(e *env, parent *devCmd) error {
 	if err != nil {
 		return err
 	}
-	return demo.Dev(e.ctx, demo.DevConfig{Out: e.out, Lockstep: self, Dir: parent.DataDir, Keep: c.Keep, Topology: c.Topology, Survive: c.Survive != "", DB: strings.Join(c.DB, "\n")})
+	return dev.Run(e.ctx, dev.Config{Out: e.out, Lockstep: self, Dir: parent.DataDir, Keep: c.Keep, Topology: c.Topology, Survive: c.Survive != "", DB: strings.Join(c.DB, "\n")})
 }
 
 type devLoseCmd struct {
@@ -42,7 +42,7 @@ type devLoseCmd struct {
 
 // Run asks the running lockstep dev.
 func (c *devLoseCmd) Run(e *env, parent *devCmd) error {
-	return parent.ask(e, demo.DevRequest{Region: c.Region, AtRisk: c.AtRisk, EraseDisks: c.EraseDisks, Manual: c.Manual})
+	return parent.ask(e, dev.Request{Region: c.Region, AtRisk: c.AtRisk, EraseDisks: c.EraseDisks, Manual: c.Manual})
 }
 
 type devReturnCmd struct {
@@ -52,11 +52,11 @@ type devReturnCmd struct {
 
 // Run asks the running lockstep dev.
 func (c *devReturnCmd) Run(e *env, parent *devCmd) error {
-	return parent.ask(e, demo.DevRequest{Return: true, Region: c.Region, Manual: c.Manual})
+	return parent.ask(e, dev.Request{Return: true, Region: c.Region, Manual: c.Manual})
 }
 
-func (c *devCmd) ask(e *env, request demo.DevRequest) error {
-	done, err := demo.AskDev(e.ctx, c.DataDir, request)
+func (c *devCmd) ask(e *env, request dev.Request) error {
+	done, err := dev.Ask(e.ctx, c.DataDir, request)
 	_, writeErr := fmt.Fprint(e.out, done)
 	return errors.Join(err, writeErr)
 }

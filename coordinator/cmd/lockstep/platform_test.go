@@ -13,6 +13,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/lockstep-tx/lockstep/deploy/local"
 	"github.com/lockstep-tx/lockstep/region/arbiter/arbitertest"
 )
 
@@ -27,7 +28,10 @@ func TestAnArbiterMemberIsReadyOnlyWithAMajority(t *testing.T) {
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	peers := map[string]string{"a": arbitertest.FreeAddr(t), "b": arbitertest.FreeAddr(t), "c": arbitertest.FreeAddr(t)}
+	members := map[string]local.Member{}
+	for _, name := range []string{"a", "b", "c"} {
+		members[name] = local.Member{Name: name, Client: arbitertest.FreeAddr(t), Peer: arbitertest.FreeAddr(t)}
+	}
 	start := func(name string) (await func(status int), stop func() string) {
 		ctx, cancel := context.WithCancel(ctx)
 		health, exit := arbitertest.FreeAddr(t), make(chan int, 1)
@@ -35,8 +39,7 @@ func TestAnArbiterMemberIsReadyOnlyWithAMajority(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		args := []string{"arbiter", "--name", name, "--data-dir", t.TempDir(), "--client", arbitertest.FreeAddr(t), "--peer", peers[name],
-			"--health-addr", health, "--cluster", "a=" + peers["a"] + ",b=" + peers["b"] + ",c=" + peers["c"]}
+		args := local.Arbiter(t.TempDir(), members[name], members["a"], members["b"], members["c"]).With("--health-addr", health).Args
 		go func() { exit <- run(ctx, args, log, log, noEnv) }()
 		await = func(status int) {
 			eventually(t, ctx, fmt.Sprint(name, " answers ", status), func() bool {

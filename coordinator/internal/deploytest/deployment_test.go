@@ -9,6 +9,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/lockstep-tx/lockstep/deploy/local"
 )
 
 // deployment is two regions with the payment service. A proxy carries the traffic between them.
@@ -65,7 +67,7 @@ func (d *deployment) cli(args ...string) {
 }
 
 func (d *deployment) startBroker(r *region) {
-	r.broker = start(d.t, program(d.t, "lockstep"), "broker", "--data-dir", r.dir+"/broker", "--listen", r.kafka)
+	r.broker = start(d.t, program(d.t, "lockstep"), local.Broker(r.dir+"/broker", r.kafka).Args...)
 }
 
 func (d *deployment) serve(r *region, flags ...string) {

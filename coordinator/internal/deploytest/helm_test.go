@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/lockstep-tx/lockstep/coordinator/internal/testtools"
+	"github.com/lockstep-tx/lockstep/deploy/local"
 )
 
 // render returns the manifests of deploy/example/helm-east.yaml with some values changed.
@@ -26,7 +27,7 @@ func render(t *testing.T, namespace string, values ...string) (string, error) {
 // startEtcd runs an arbiter member, which is an etcd, and returns its address.
 func startEtcd(t *testing.T) string {
 	client, peer := freeAddr(t), freeAddr(t)
-	p := start(t, program(t, "lockstep"), "arbiter", "--name", "a", "--data-dir", t.TempDir(), "--client", client, "--peer", peer, "--cluster", "a="+peer)
+	p := start(t, program(t, "lockstep"), local.Arbiter(t.TempDir(), local.Member{Name: "a", Client: client, Peer: peer}).Args...)
 	must(t, p.AwaitTCP(t.Context(), client, patience))
 	return client
 }

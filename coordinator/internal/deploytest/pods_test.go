@@ -16,6 +16,8 @@ import (
 
 	_ "github.com/jackc/pgx/v5/stdlib"
 	"gopkg.in/yaml.v3"
+
+	"github.com/lockstep-tx/lockstep/deploy/local"
 )
 
 // manifest has the fields that decide how the chart's processes start.
@@ -126,7 +128,7 @@ func TestTheRenderedPodsFormTwoRegions(t *testing.T) {
 	var shared []string
 	for _, region := range []string{"east", "west"} {
 		kafka := freeAddr(t)
-		start(t, program(t, "lockstep"), "broker", "--data-dir", t.TempDir(), "--listen", kafka)
+		start(t, program(t, "lockstep"), local.Broker(t.TempDir(), kafka).Args...)
 		shared = append(shared, fmt.Sprintf("regions.regions.%s.kafka={%s}", region, kafka))
 	}
 	pods, namespaces := map[string][]pod{}, []string{"east", "west", "witness"}

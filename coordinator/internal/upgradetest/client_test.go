@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/api/client"
+	"github.com/lockstep-tx/lockstep/deploy/local"
 )
 
 // coordinator is a lockstep server with embedded etcd.
@@ -27,8 +28,7 @@ type coordinator struct {
 func newCoordinator(t *testing.T, flags ...string) coordinator {
 	t.Helper()
 	c := coordinator{dir: t.TempDir(), grpc: freeAddr(t), admin: freeAddr(t)}
-	argv := []string{"lockstep", "serve", "--embedded", "--data-dir", c.dir, "--grpc-addr", c.grpc, "--admin-addr", c.admin, "--http-addr", freeAddr(t)}
-	c.service = &service{argv: append(argv, flags...), ready: "http://" + c.admin + "/readyz"}
+	c.service = newService(local.Embedded(c.dir, local.Addresses{HTTP: freeAddr(t), GRPC: c.grpc, Admin: c.admin}).With(flags...))
 	return c
 }
 

@@ -3,6 +3,7 @@
 package upgradetest
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -13,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lockstep-tx/lockstep/coordinator/bench/proc"
+	"github.com/lockstep-tx/lockstep/deploy/local"
 )
 
 // hangLimit ends a test that makes no progress. It is not a performance expectation.
@@ -117,7 +118,11 @@ type service struct {
 	ready string
 	// readyText replaces ready for a server that chooses its own addresses. The server prints it once it is up.
 	readyText string
-	process   *proc.Process
+	process   *local.Process
+}
+
+func newService(c local.Command) *service {
+	return &service{argv: append([]string{c.Program}, c.Args...), ready: cmp.Or(c.Ready, c.Addr)}
 }
 
 // start runs the services from this release and waits for them. It first kills any that are running.
@@ -125,7 +130,7 @@ func (r release) start(t *testing.T, services ...*service) {
 	t.Helper()
 	kill(services...)
 	for _, s := range services {
-		p, err := proc.Start(proc.Spec{Name: s.argv[0], Path: filepath.Join(string(r), s.argv[0]), Args: s.argv[1:], Dir: t.TempDir()})
+		p, err := local.Start(local.Spec{Name: s.argv[0], Path: filepath.Join(string(r), s.argv[0]), Args: s.argv[1:], Dir: t.TempDir()})
 		must(t, err)
 		s.process = p
 		t.Cleanup(func() {
@@ -140,14 +145,7 @@ func (r release) start(t *testing.T, services ...*service) {
 	for _, s := range services {
 		switch {
 		case s.readyText != "":
-			eventually(t, func(context.Context) error {
-				log, err := os.ReadFile(s.process.Log)
-				must(t, err)
-				if !strings.Contains(string(log), s.readyText) {
-					return fmt.Errorf("%v has not printed %q", s.argv[:2], s.readyText)
-				}
-				return nil
-			})
+			must(t, s.process.AwaitText(t.Context(), s.readyText, hangLimit))
 		case strings.HasPrefix(s.ready, "http://"):
 			must(t, s.process.AwaitHTTP(t.Context(), s.ready, hangLimit))
 		default:
@@ -166,7 +164,7 @@ func kill(services ...*service) {
 
 func freeAddr(t *testing.T) string {
 	t.Helper()
-	addrs, err := proc.FreeAddrs(1)
+	addrs, err := local.FreeAddrs(1)
 	must(t, err)
 	return addrs[0]
 }

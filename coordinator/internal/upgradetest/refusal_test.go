@@ -11,6 +11,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/lockstep-tx/lockstep/deploy/local"
 	"github.com/lockstep-tx/lockstep/participants/sqldb"
 	"github.com/lockstep-tx/lockstep/region/format"
 )
@@ -48,17 +49,19 @@ func TestNewerEtcdLayoutsAreRefused(t *testing.T) {
 func TestNewerDirectoriesAreRefused(t *testing.T) {
 	t.Parallel()
 	current := currentRelease(t)
-	a, b, c := freeAddr(t), freeAddr(t), freeAddr(t)
-	for f, argv := range map[format.Format][]string{
-		format.EtcdDir:    {"lockstep", "serve", "--embedded", "--grpc-addr", a, "--admin-addr", b, "--http-addr", c, "--data-dir"},
-		format.ArbiterDir: {"lockstep", "arbiter", "--name", "a", "--client", a, "--peer", b, "--cluster", "a=" + b, "--data-dir"},
-		format.BrokerDir:  {"lockstep", "broker", "--listen", a, "--data-dir"},
-		format.ReconDir:   {"lockstep", "recon", "cases", "--state", "sqlite:" + filepath.Join(t.TempDir(), "recon.db"), "--dir"},
+	root, a, b, c := t.TempDir(), freeAddr(t), freeAddr(t), freeAddr(t)
+	dir := func(f format.Format) string { return filepath.Join(root, f.Name) }
+	for f, args := range map[format.Format][]string{
+		format.EtcdDir:    local.Embedded(dir(format.EtcdDir), local.Addresses{GRPC: a, Admin: b, HTTP: c}).Args,
+		format.ArbiterDir: local.Arbiter(dir(format.ArbiterDir), local.Member{Name: "a", Client: a, Peer: b}).Args,
+		format.BrokerDir:  local.Broker(dir(format.BrokerDir), a).Args,
+		format.ReconDir:   {"recon", "cases", "--state", "sqlite:" + filepath.Join(t.TempDir(), "recon.db"), "--dir", dir(format.ReconDir)},
 	} {
 		t.Run(f.Name, func(t *testing.T) {
-			dir := t.TempDir()
+			dir := dir(f)
+			must(t, os.Mkdir(dir, 0o700))
 			must(t, os.WriteFile(f.MarkerFile(dir), []byte("99\n"), 0o600))
-			current.refuses(t, f.Title, append(argv, dir)...)
+			current.refuses(t, f.Title, append([]string{"lockstep"}, args...)...)
 			if entries, err := os.ReadDir(dir); err != nil || len(entries) != 1 {
 				t.Errorf("the directory holds %v (%v), want only the marker", entries, err)
 			}

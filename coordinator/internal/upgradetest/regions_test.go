@@ -12,6 +12,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/api/client"
 	"github.com/lockstep-tx/lockstep/coordinator/record"
+	"github.com/lockstep-tx/lockstep/deploy/local"
 	"github.com/lockstep-tx/lockstep/region/eventlog"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
@@ -32,17 +33,14 @@ type deployment struct {
 
 func newDeployment(t *testing.T) deployment {
 	addr, peer := freeAddr(t), freeAddr(t)
-	d := deployment{arbiter: &service{ready: "http://" + addr + "/health", argv: []string{
-		"lockstep", "arbiter", "--name", "a", "--data-dir", t.TempDir(), "--client", addr, "--peer", peer, "--cluster", "a=" + peer, "--tick", "20",
-	}}}
+	d := deployment{arbiter: newService(local.Arbiter(t.TempDir(), local.Member{Name: "a", Client: addr, Peer: peer}).With("--tick", "20"))}
+	d.arbiter.ready = "http://" + addr + "/health"
 	topology := fmt.Sprintf("arbiter: [%q]\nregions:\n", addr)
 	for name, r := range map[string]*region{"east": &d.east, "west": &d.west} {
 		broker, wallet := freeAddr(t), freeAddr(t)
 		r.coordinator, r.walletURL = newCoordinator(t, "--region", name), "http://"+wallet
-		r.broker = &service{ready: broker, argv: []string{"lockstep", "broker", "--data-dir", t.TempDir(), "--listen", broker}}
-		r.wallet = &service{ready: r.walletURL + "/healthz", argv: []string{
-			"lockstep-participants", "wallet", "--db", "sqlite:" + filepath.Join(t.TempDir(), "wallet.db"), "--listen", wallet,
-		}}
+		r.broker = newService(local.Broker(t.TempDir(), broker))
+		r.wallet = newService(local.Participants("wallet", "sqlite:"+filepath.Join(t.TempDir(), "wallet.db"), wallet))
 		topology += fmt.Sprintf("  %s: {grpc: [%q], admin: [%q], kafka: [%q]}\n", name, r.grpc, "http://"+r.admin, broker)
 	}
 	d.file = writeFile(t, "regions.yaml", topology)

@@ -1,6 +1,6 @@
 //go:build servers
 
-package demo
+package dev
 
 import (
 	"errors"
@@ -16,7 +16,7 @@ func TestDevDropsOnlyTheDatabasesThatItCreated(t *testing.T) {
 		t.Run(variable, func(t *testing.T) {
 			ctx := t.Context()
 			choose := func(flags string) *dev {
-				d := &dev{DevConfig: DevConfig{Out: io.Discard, Dir: t.TempDir(), DB: flags}, services: []service{{Name: "cards"}}}
+				d := &dev{Config: Config{Out: io.Discard, Dir: t.TempDir(), DB: flags}, services: []service{{Name: "cards"}}}
 				noError(t, d.chooseDatabases(ctx))
 				return d
 			}

@@ -1,14 +1,19 @@
-package demo
+package dev
 
 import (
+	"bytes"
 	"context"
 	"io"
 	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 	"time"
+
+	"github.com/lockstep-tx/lockstep/coordinator/bench/build"
+	"github.com/lockstep-tx/lockstep/deploy/local"
 )
 
 func noError(t *testing.T, err error) {
@@ -19,7 +24,7 @@ func noError(t *testing.T, err error) {
 }
 
 // startDev runs lockstep dev until it is ready.
-func startDev(t *testing.T, d *dev, c DevConfig) (addresses map[string]string, stop func()) {
+func startDev(t *testing.T, d *dev, c Config) (addresses map[string]string, stop func()) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(context.WithoutCancel(t.Context())) // A cleanup may still use the deployment.
 	out, ended := &lines{}, make(chan error, 1)
@@ -39,12 +44,12 @@ func startDev(t *testing.T, d *dev, c DevConfig) (addresses map[string]string, s
 }
 
 func TestDevRunsATeamsServiceThroughALostRegionAndARestart(t *testing.T) {
-	lockstep, _, _ := programs(t)
-	const example = "../../participants/sidecar/python/"
+	lockstep := program(t)
+	const example = "../../../participants/sidecar/python/"
 	dir := filepath.Join(t.TempDir(), "dev")
 	var addresses map[string]string
 	up := func(keep bool) (stop func()) {
-		addresses, stop = startDev(t, new(dev), DevConfig{Lockstep: lockstep, Dir: dir, Keep: keep, Topology: example + "topology.yaml"})
+		addresses, stop = startDev(t, new(dev), Config{Lockstep: lockstep, Dir: dir, Keep: keep, Topology: example + "topology.yaml"})
 		return stop
 	}
 	await := func(method, region, path, body, want string) {
@@ -68,13 +73,13 @@ func TestDevRunsATeamsServiceThroughALostRegionAndARestart(t *testing.T) {
 		t.Helper()
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		if out, err := output(ctx, "python3", example+"client.py", "http://"+addresses[region+" http"], key, "ann", "bob", points); err != nil || !strings.Contains(out, want) {
+		if out, err := local.Output(ctx, "python3", example+"client.py", "http://"+addresses[region+" http"], key, "ann", "bob", points); err != nil || !strings.Contains(out, want) {
 			t.Fatalf("transfer %s in %s: %s %v, want %s", key, region, out, err, want)
 		}
 	}
-	ask := func(request DevRequest) {
+	ask := func(request Request) {
 		t.Helper()
-		out, err := AskDev(t.Context(), dir, request)
+		out, err := Ask(t.Context(), dir, request)
 		noError(t, err)
 		if request.Return && (!strings.Contains(out, " slots moved") || strings.Contains(out, "a batch has arrived")) {
 			t.Errorf("the failback's batches are not summarized:\n%s", out)
@@ -93,9 +98,9 @@ func TestDevRunsATeamsServiceThroughALostRegionAndARestart(t *testing.T) {
 	}
 	await("POST", "west", "/accounts/ann/close", "", "account_not_empty")
 
-	ask(DevRequest{Region: "east", AtRisk: "allow"})
+	ask(Request{Region: "east", AtRisk: "allow"})
 	transfer("west", "3", "70", "PHASE_COMMITTED")
-	ask(DevRequest{Region: "east", Return: true})
+	ask(Request{Region: "east", Return: true})
 	stop()
 
 	defer up(false)()
@@ -103,7 +108,7 @@ func TestDevRunsATeamsServiceThroughALostRegionAndARestart(t *testing.T) {
 		await("GET", region, "/accounts/bob", "", `"points":100`)
 		await("POST", region, "/accounts/ann/close", "", "204")
 	}
-	if err := Dev(t.Context(), DevConfig{Out: io.Discard, Lockstep: lockstep, Dir: dir}); err == nil || !strings.Contains(err.Error(), "another lockstep dev") {
+	if err := Run(t.Context(), Config{Out: io.Discard, Lockstep: lockstep, Dir: dir}); err == nil || !strings.Contains(err.Error(), "another lockstep dev") {
 		t.Errorf("a second start on the directory: %v", err)
 	}
 }
@@ -114,8 +119,24 @@ func TestDevDeletesNoDirectoryOfSomeoneElse(t *testing.T) {
 	if err := os.WriteFile(file, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	err := Dev(t.Context(), DevConfig{Out: io.Discard, Dir: dir})
+	err := Run(t.Context(), Config{Out: io.Discard, Dir: dir})
 	if _, statErr := os.Stat(file); statErr != nil || err == nil || !strings.Contains(err.Error(), "is not empty") {
 		t.Errorf("%v; the file: %v", err, statErr)
 	}
 }
+
+func program(t *testing.T) string {
+	t.Helper()
+	dir, err := build.Programs("")
+	noError(t, err)
+	return filepath.Join(dir, "lockstep")
+}
+
+// lines is an output that several goroutines write to.
+type lines struct {
+	mu  sync.Mutex
+	buf bytes.Buffer
+}
+
+func (l *lines) Write(b []byte) (int, error) { l.mu.Lock(); defer l.mu.Unlock(); return l.buf.Write(b) }
+func (l *lines) String() string              { l.mu.Lock(); defer l.mu.Unlock(); return l.buf.String() }

@@ -1,4 +1,4 @@
-package demo
+package dev
 
 import (
 	"cmp"
@@ -9,7 +9,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/lockstep-tx/lockstep/coordinator/bench/proc"
+	"github.com/lockstep-tx/lockstep/deploy/local"
 )
 
 // This file has what lockstep dev remembers between its runs.
@@ -69,7 +69,7 @@ func (s devState) save(dir string) error {
 
 // assign gives a free address to each name that has none.
 func (s devState) assign(names []string) error {
-	free, err := proc.FreeAddrs(len(names))
+	free, err := local.FreeAddrs(len(names))
 	if err != nil {
 		return err
 	}

@@ -1,4 +1,4 @@
-package demo
+package dev
 
 import (
 	"fmt"
@@ -54,17 +54,16 @@ func (r *carelessRun) sendAll(region string, scripts []*careless.Script, then fu
 
 // commitAndLoseEast has east commit while west's coordinator is down. West's services get their confirms, but no record arrives.
 func (r *carelessRun) commitAndLoseEast(scripts []*careless.Script) {
-	west := *r.dev.running["west"]
-	noError(r.t, west[len(west)-1].kill())
-	*r.dev.running["west"] = west[:len(west)-1]
+	west := r.dev.region("west")
+	west.Coordinators[0].Kill()
 	r.sendAll("east", scripts, func(s *careless.Script) {
 		if !s.IsAcknowledged {
 			r.t.Errorf("%v: %s", s, s.Answers)
 		}
 	})
-	noError(r.t, r.dev.kill("east"))
-	noError(r.t, r.dev.kill("west"))
-	noError(r.t, r.dev.startRegion(r.t.Context(), "west"))
+	r.dev.region("east").Kill()
+	west.Kill()
+	noError(r.t, r.dev.launcher.StartRegion(r.t.Context(), west))
 	r.loseEast()
 }
 

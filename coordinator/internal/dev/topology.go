@@ -1,4 +1,4 @@
-package demo
+package dev
 
 import (
 	"cmp"
@@ -9,23 +9,18 @@ import (
 	"regexp"
 	"strings"
 
-	"github.com/lockstep-tx/lockstep/coordinator/bench/proc"
+	"github.com/lockstep-tx/lockstep/deploy/local"
 )
 
 // This file reads the team's services from a topology file.
 
 // service has the keys of a topology file's participant that say how to start it. The others are for the chaos suite.
 type service struct {
-	Name         string            `yaml:"name"`
-	Command      []string          `yaml:"command"`
-	Application  []string          `yaml:"application"`
-	Ready        string            `yaml:"ready"`
-	AccountField string            `yaml:"account_field"`
-	Placement    string            `yaml:"placement"`
-	Migrate      []string          `yaml:"migrate"`
-	Env          map[string]string `yaml:"env"`
-	Adopt        string            `yaml:"adopt"`
-	Chaos        chaosKeys         `yaml:",inline"`
+	Name         string `yaml:"name"`
+	local.Recipe `yaml:",inline"`
+	AccountField string    `yaml:"account_field"`
+	Adopt        string    `yaml:"adopt"`
+	Chaos        chaosKeys `yaml:",inline"`
 }
 
 // chaosKeys are accepted and not used.
@@ -51,7 +46,7 @@ func loadServices(file string) ([]service, error) {
 	if err := errors.Join(err, absErr); err != nil {
 		return nil, fmt.Errorf("--topology: %w", err)
 	}
-	services, err := proc.DecodeTopology[service](text)
+	services, err := local.DecodeTopology[service](text)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", file, err)
 	}
@@ -68,7 +63,7 @@ func loadServices(file string) ([]service, error) {
 			return nil, fmt.Errorf("%s: adopt: %q is not a path, such as /adoption", file, s.Adopt)
 		}
 		names[s.Name] = true
-		proc.SetTopologyDir(dir, s.Env, s.Command, s.Application, s.Migrate)
+		local.SetTopologyDir(dir, s.Env, s.Command, s.Application, s.Migrate)
 	}
 	return services, nil
 }

@@ -1,4 +1,4 @@
-package demo
+package dev
 
 import (
 	"context"
@@ -16,8 +16,8 @@ import (
 
 // This file lets a second lockstep dev ask the running one to lose or return a region.
 
-// DevRequest is what AskDev asks for.
-type DevRequest struct {
+// Request is what Ask asks for.
+type Request struct {
 	// Return starts the region again. Otherwise it is killed.
 	Return bool
 	Region string
@@ -28,8 +28,8 @@ type DevRequest struct {
 	EraseDisks bool
 }
 
-// AskDev sends a request to the lockstep dev that runs on a directory, and returns what it has done.
-func AskDev(ctx context.Context, dir string, ask DevRequest) (string, error) {
+// Ask sends a request to the lockstep dev that runs on a directory, and returns what it has done.
+func Ask(ctx context.Context, dir string, ask Request) (string, error) {
 	state, err := readDevState(dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return "", fmt.Errorf("lockstep dev does not run on %s; start it, or give its --data-dir", dir)
@@ -59,7 +59,7 @@ func (d *dev) serve(ctx context.Context, l net.Listener) error {
 	mux := http.NewServeMux()
 	mux.HandleFunc("PUT /", func(w http.ResponseWriter, r *http.Request) {
 		query := r.URL.Query()
-		done, err := d.carryOut(ctx, DevRequest{Return: query.Get("return") == "true", Region: query.Get("region"), Manual: query.Get("manual") == "true", AtRisk: query.Get("at-risk"),
+		done, err := d.carryOut(ctx, Request{Return: query.Get("return") == "true", Region: query.Get("region"), Manual: query.Get("manual") == "true", AtRisk: query.Get("at-risk"),
 			EraseDisks: query.Get("erase-disks") == "true"})
 		if err != nil {
 			http.Error(w, done+err.Error(), http.StatusConflict)
@@ -82,7 +82,7 @@ func (d *dev) serve(ctx context.Context, l net.Listener) error {
 }
 
 // carryOut continues an earlier request that has failed, so a request can be repeated.
-func (d *dev) carryOut(ctx context.Context, ask DevRequest) (string, error) {
+func (d *dev) carryOut(ctx context.Context, ask Request) (string, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	switch {
@@ -98,15 +98,7 @@ func (d *dev) carryOut(ctx context.Context, ask DevRequest) (string, error) {
 	return d.lose(ctx, ask)
 }
 
-func (d *dev) kill(region string) (err error) {
-	for _, p := range *d.running[region] {
-		err = errors.Join(err, p.kill())
-	}
-	*d.running[region] = nil
-	return err
-}
-
-func (d *dev) lose(ctx context.Context, ask DevRequest) (_ string, err error) {
+func (d *dev) lose(ctx context.Context, ask Request) (_ string, err error) {
 	var databases []devDatabase
 	if ask.EraseDisks {
 		if databases, err = d.erasableDatabases(ask.Region); err != nil {
@@ -115,9 +107,10 @@ func (d *dev) lose(ctx context.Context, ask DevRequest) (_ string, err error) {
 		d.state.Erased = true
 	}
 	d.state.Lost = ask.Region
-	if err := errors.Join(d.state.save(d.Dir), d.kill(ask.Region), d.killArbiterMember(ask.Region)); err != nil {
+	if err := d.state.save(d.Dir); err != nil {
 		return "", err
 	}
+	d.region(ask.Region).Kill()
 	done := fmt.Sprintf("Every process of %s was killed.\n", ask.Region)
 	if ask.EraseDisks {
 		if err := d.erase(ctx, ask.Region, databases); err != nil {
@@ -134,19 +127,15 @@ func (d *dev) lose(ctx context.Context, ask DevRequest) (_ string, err error) {
 		return done + out, err
 	}
 	target := devRegions[1-slices.Index(devRegions, ask.Region)]
-	out, err := d.command(ctx, "region", "failover", "--from", ask.Region, "--to", target, "--at-risk", ask.AtRisk,
+	out, err := d.launcher.Run(ctx, "region", "failover", "--from", ask.Region, "--to", target, "--at-risk", ask.AtRisk,
 		"--fenced-by", "power", "--plan", "any", "--reason", "lockstep dev", "--confirm-region", ask.Region)
 	return done + out, err
 }
 
-func (d *dev) bringBack(ctx context.Context, ask DevRequest) (done string, err error) {
-	if err := d.startArbiterMember(ask.Region + "-arbiter"); err != nil {
+func (d *dev) bringBack(ctx context.Context, ask Request) (done string, err error) {
+	if err := d.launcher.StartRegion(ctx, d.region(ask.Region)); err != nil {
+		d.region(ask.Region).Kill()
 		return "", err
-	}
-	if len(*d.running[ask.Region]) == 0 {
-		if err := d.startRegion(ctx, ask.Region); err != nil {
-			return "", errors.Join(err, d.kill(ask.Region))
-		}
 	}
 	done = fmt.Sprintf("Region %s runs again.\n", ask.Region)
 	if !ask.Manual {
@@ -166,8 +155,8 @@ func (d *dev) recoverRegion(ctx context.Context, region string) (string, error) 
 		if d.state.Erased {
 			args = append(args, "--disks-lost", "--confirm-region", region)
 		}
-		return d.command(ctx, args...)
+		return d.launcher.Run(ctx, args...)
 	}
-	out, err := d.awaitStatus(ctx, "it has rejoined", isProtected)
+	out, err := d.awaitStatus(ctx, "it has rejoined", IsProtected)
 	return out + fmt.Sprintf("Its slots move back once it has been healthy for %v, or for ten minutes or more after a relapse.\n", devFailbackAfter), err
 }

@@ -1,4 +1,4 @@
-package demo
+package dev
 
 import (
 	"context"
@@ -15,6 +15,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/bench/build"
 	"github.com/lockstep-tx/lockstep/coordinator/bench/careless"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
+	"github.com/lockstep-tx/lockstep/deploy/local"
 )
 
 var (
@@ -61,12 +62,12 @@ func newCarelessClient(d *dev) *careless.Client {
 
 // startCarelessRun starts both services in two regions, and opens their accounts.
 func startCarelessRun(t *testing.T, survives bool) *carelessRun {
-	lockstep, _, _ := programs(t)
+	lockstep := program(t)
 	dir, example, topology := filepath.Join(t.TempDir(), "dev"), filepath.Join(t.TempDir(), "credits"), filepath.Join(t.TempDir(), "topology.yaml")
-	if out, err := build.ForTest("-o", example, "../../participants/replicated/example").CombinedOutput(); err != nil {
+	if out, err := build.ForTest("-o", example, "../../../participants/replicated/example").CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
-	python, err := filepath.Abs("../../participants/sidecar/python")
+	python, err := filepath.Abs("../../../participants/sidecar/python")
 	noError(t, err)
 	sidecarFlags := ""
 	if survives { // The sidecar's readiness then depends on its coordinator.
@@ -74,7 +75,7 @@ func startCarelessRun(t *testing.T, survives bool) *carelessRun {
 	}
 	noError(t, os.WriteFile(topology, fmt.Appendf(nil, carelessTopology, example, python, sidecarFlags), 0o600))
 	d := new(dev)
-	addresses, stop := startDev(t, d, DevConfig{Lockstep: lockstep, Dir: dir, Topology: topology, Survive: survives})
+	addresses, stop := startDev(t, d, Config{Lockstep: lockstep, Dir: dir, Topology: topology, Survive: survives})
 	r := &carelessRun{t: t, dev: d, lockstep: lockstep, dir: dir, addresses: addresses, Client: newCarelessClient(d)}
 	t.Cleanup(func() {
 		if t.Failed() {
@@ -99,18 +100,18 @@ func startCarelessRun(t *testing.T, survives bool) *carelessRun {
 }
 
 func (r *carelessRun) operate(args ...string) (string, error) {
-	return output(context.WithoutCancel(r.t.Context()), r.lockstep, append(args, "--context", filepath.Join(r.dir, "regions.yaml"))...)
+	return local.Output(context.WithoutCancel(r.t.Context()), r.lockstep, append(args, "--context", filepath.Join(r.dir, "regions.yaml"))...)
 }
 
 func (r *carelessRun) loseEast() {
 	r.Use("west")
-	out, err := AskDev(r.t.Context(), r.dir, DevRequest{Region: "east", AtRisk: "allow"})
+	out, err := Ask(r.t.Context(), r.dir, Request{Region: "east", AtRisk: "allow"})
 	r.t.Log(out)
 	noError(r.t, err)
 }
 
 func (r *carelessRun) returnEast() {
-	out, err := AskDev(r.t.Context(), r.dir, DevRequest{Region: "east", Return: true})
+	out, err := Ask(r.t.Context(), r.dir, Request{Region: "east", Return: true})
 	r.t.Log(out)
 	noError(r.t, err)
 	r.Use(devRegions...)
@@ -217,7 +218,7 @@ func TestACarelessClientSurvivesARegionWithoutAnOperator(t *testing.T) {
 	if _, doubts := r.Send(r.t.Context(), http.MethodGet, "http://"+r.addresses["west admin"]+"/v1/transactions?status=in-doubt", nil); !strings.Contains(doubts, "transactions") || strings.Contains(doubts, "gid") {
 		t.Errorf("in doubt: %s", doubts)
 	}
-	_, err := AskDev(t.Context(), r.dir, DevRequest{Region: "east", Manual: true, EraseDisks: true})
+	_, err := Ask(t.Context(), r.dir, Request{Region: "east", Manual: true, EraseDisks: true})
 	noError(t, err)
 	r.transfer(2, r.returnEast)
 	if commits := r.awaitOutcomes(); r.Correct == 0 || commits <= r.Correct {

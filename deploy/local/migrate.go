@@ -1,4 +1,4 @@
-package proc
+package local
 
 import (
 	"bytes"
@@ -38,12 +38,14 @@ func (p Placeholders) Migrate(ctx context.Context, command, env []string, bin, l
 
 var passwordInURL = regexp.MustCompile(`(://[^\s:/@]*:)[^\s/@]+@`)
 
+func maskPasswords(text []byte) []byte { return passwordInURL.ReplaceAll(text, []byte("${1}xxxxx@")) }
+
 // maskLog hides the passwords of URLs in a log, and returns its text. A failed script often prints its arguments.
 func maskLog(path string) ([]byte, error) {
 	text, err := os.ReadFile(path)
 	if err != nil {
 		return nil, err
 	}
-	text = passwordInURL.ReplaceAll(text, []byte("${1}xxxxx@"))
+	text = maskPasswords(text)
 	return text, os.WriteFile(path, text, 0o600)
 }

@@ -1,4 +1,4 @@
-package demo
+package dev
 
 import (
 	"context"
@@ -21,7 +21,8 @@ const (
 	unattendedLimit  = 3 * time.Minute
 )
 
-func isProtected(s *control.Status) bool { return s.Survival != nil && s.Survival.Survives }
+// IsProtected reports whether the deployment would survive the loss of a region.
+func IsProtected(s *control.Status) bool { return s.Survival != nil && s.Survival.Survives }
 
 // isFailedOver reports whether a region that answers owns all slots.
 func isFailedOver(s *control.Status) bool {
@@ -33,17 +34,14 @@ func isFailedOver(s *control.Status) bool {
 func (d *dev) awaitStatus(ctx context.Context, what string, holds func(*control.Status) bool) (string, error) {
 	region := devRegions[slices.IndexFunc(devRegions, func(name string) bool { return name != d.state.Lost })]
 	began := time.Now()
-	if err := awaitStatusAt(ctx, d.endpoint(region, "admin"), what, holds); err != nil {
+	if err := AwaitStatus(ctx, d.endpoint(region, "admin"), what, holds); err != nil {
 		return "", err
 	}
 	return fmt.Sprintf("After %v and no command, %s.\n", time.Since(began).Round(time.Second), what), nil
 }
 
-func (r *region) awaitStatus(ctx context.Context, what string, holds func(*control.Status) bool) error {
-	return awaitStatusAt(ctx, "http://"+r.addr.Admin, what, holds)
-}
-
-func awaitStatusAt(ctx context.Context, adminURL, what string, holds func(*control.Status) bool) error {
+// AwaitStatus polls a coordinator's status until a condition holds.
+func AwaitStatus(ctx context.Context, adminURL, what string, holds func(*control.Status) bool) error {
 	for began := time.Now(); ; time.Sleep(time.Second) {
 		status, err := readStatus(ctx, adminURL)
 		if err == nil && holds(&status) {

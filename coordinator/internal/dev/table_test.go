@@ -1,4 +1,4 @@
-package demo
+package dev
 
 import (
 	"errors"
@@ -12,10 +12,10 @@ import (
 	"github.com/lockstep-tx/lockstep/participants/sqldb"
 )
 
-const stockTopology = "../../chaos/cmd/lockstep-chaos/testdata/stock/topology.yaml"
+const stockTopology = "../../../chaos/cmd/lockstep-chaos/testdata/stock/topology.yaml"
 
 func TestDevRefusesOnlyUnknownKeys(t *testing.T) {
-	_, err := loadServices("../../participants/sidecar/topology.yaml")
+	_, err := loadServices("../../../participants/sidecar/topology.yaml")
 	noError(t, err)
 	file := filepath.Join(t.TempDir(), "topology.yaml")
 	noError(t, os.WriteFile(file, []byte("participant: {command: [x], ready: /, account_field: a, placment: shared}"), 0o600))
@@ -33,7 +33,7 @@ func TestDevRefusesAWrongDatabase(t *testing.T) {
 		"east=sqlite:a\nwest=sqlite:./a": "the same address",
 		"cards.west=sqlite:b":            "has used another database",
 	} {
-		d := dev{DevConfig: DevConfig{DB: flags}, services: []service{{Name: "cards"}}, state: devState{Databases: map[string]devDatabase{"cards.west": {}}}}
+		d := dev{Config: Config{DB: flags}, services: []service{{Name: "cards"}}, state: devState{Databases: map[string]devDatabase{"cards.west": {}}}}
 		if err := d.chooseDatabases(t.Context()); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v", flags, err)
 		}
@@ -41,9 +41,9 @@ func TestDevRefusesAWrongDatabase(t *testing.T) {
 }
 
 func TestDevKeepsATeamsDataUnlessAskedToEraseIt(t *testing.T) {
-	lockstep, _, _ := programs(t)
+	lockstep := program(t)
 	d, dir := new(dev), filepath.Join(t.TempDir(), "dev")
-	_, stop := startDev(t, d, DevConfig{Lockstep: lockstep, Dir: dir, Topology: stockTopology, DB: "east=sqlite:" + filepath.Join(t.TempDir(), "own.db")})
+	_, stop := startDev(t, d, Config{Lockstep: lockstep, Dir: dir, Topology: stockTopology, DB: "east=sqlite:" + filepath.Join(t.TempDir(), "own.db")})
 	stop = sync.OnceFunc(stop)
 	defer stop()
 	query := func(region, statement string) (value string) {
@@ -58,22 +58,22 @@ func TestDevKeepsATeamsDataUnlessAskedToEraseIt(t *testing.T) {
 		query(region, "INSERT INTO warehouse VALUES (2) RETURNING id")
 		query(region, "UPDATE Stock SET note = 'unlisted' RETURNING note")
 	}
-	if _, err := AskDev(t.Context(), dir, DevRequest{Region: "east", EraseDisks: true}); err == nil || !strings.Contains(err.Error(), "did not create") {
+	if _, err := Ask(t.Context(), dir, Request{Region: "east", EraseDisks: true}); err == nil || !strings.Contains(err.Error(), "did not create") {
 		t.Fatalf("erasing the team's database: %v", err)
 	}
 	query("east", "INSERT INTO Stock VALUES (2, 8, 1, 'C8', NULL) RETURNING item")
 	noError(t, d.adopt(t.Context()))
-	requests := []DevRequest{{Region: "east", AtRisk: "allow"}, {Region: "east", Return: true}, {Region: "west", AtRisk: "allow", EraseDisks: true}}
+	requests := []Request{{Region: "east", AtRisk: "allow"}, {Region: "east", Return: true}, {Region: "west", AtRisk: "allow", EraseDisks: true}}
 	for _, request := range requests {
-		_, err := AskDev(t.Context(), dir, request)
+		_, err := Ask(t.Context(), dir, request)
 		noError(t, err)
 	}
-	back := DevRequest{Region: "west", Return: true}
-	if _, err := AskDev(t.Context(), dir, back); err == nil || !regexp.MustCompile("does not take a restored row: .*warehouse.* with id = 2").MatchString(err.Error()) {
+	back := Request{Region: "west", Return: true}
+	if _, err := Ask(t.Context(), dir, back); err == nil || !regexp.MustCompile("does not take a restored row: .*warehouse.* with id = 2").MatchString(err.Error()) {
 		t.Fatalf("the return of a region that lacks a parent: %v", err)
 	}
 	query("west", "INSERT INTO warehouse VALUES (2) RETURNING id")
-	_, err := AskDev(t.Context(), dir, back)
+	_, err := Ask(t.Context(), dir, back)
 	noError(t, err)
 	stop()
 	for region, want := range map[string]string{"east": "C7 unlisted 2,C8 2", "west": "C7 2,C8 2"} {

@@ -1,0 +1,87 @@
+package local
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"os"
+	"strings"
+	"time"
+)
+
+// Await polls until check succeeds. It gives up when the process or ctx has ended, or after limit.
+func (p *Process) Await(ctx context.Context, limit time.Duration, check func() error) error {
+	for deadline := time.Now().Add(limit); ; {
+		err := check()
+		if err == nil {
+			return nil
+		}
+		if time.Now().After(deadline) {
+			return p.withLog(fmt.Errorf("%s was not ready after %s (%w)", p.Name, limit, err))
+		}
+		select {
+		case <-p.done:
+			return p.endedEarly()
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		case <-time.After(20 * time.Millisecond):
+		}
+	}
+}
+
+// AwaitHTTP waits until url answers 200.
+func (p *Process) AwaitHTTP(ctx context.Context, url string, limit time.Duration) error {
+	client := http.Client{Timeout: 5 * time.Second, Transport: &http.Transport{DisableKeepAlives: true}}
+	return p.Await(ctx, limit, func() error {
+		request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
+		if err != nil {
+			return err
+		}
+		response, err := client.Do(request)
+		if err != nil {
+			return err
+		}
+		if response.StatusCode != http.StatusOK {
+			err = fmt.Errorf("%s answered %d", url, response.StatusCode)
+		}
+		return errors.Join(err, response.Body.Close())
+	})
+}
+
+// AwaitTCP waits until addr accepts a connection.
+func (p *Process) AwaitTCP(ctx context.Context, addr string, limit time.Duration) error {
+	return p.Await(ctx, limit, func() error { return connect(addr) })
+}
+
+// AwaitText waits until the log has a text.
+func (p *Process) AwaitText(ctx context.Context, text string, limit time.Duration) error {
+	return p.Await(ctx, limit, func() error {
+		log, err := os.ReadFile(p.Log)
+		if err == nil && !strings.Contains(string(log), text) {
+			return fmt.Errorf("it has not printed %q", text)
+		}
+		return err
+	})
+}
+
+func connect(addr string) error {
+	connection, err := net.DialTimeout("tcp", addr, time.Second)
+	if err != nil {
+		return err
+	}
+	return connection.Close()
+}
+
+func (p *Process) endedEarly() error {
+	return p.withLog(fmt.Errorf("%s ended before it was ready (%v)", p.Name, p.Cmd.ProcessState))
+}
+
+// withLog adds the end of the log to an error.
+func (p *Process) withLog(err error) error {
+	text, readErr := os.ReadFile(p.Log)
+	text = maskPasswords(text)
+	return errors.Join(fmt.Errorf("%w; %s ends with: %s", err, p.Log, bytes.TrimSpace(text[max(0, len(text)-2000):])), readErr)
+}

@@ -1,0 +1,75 @@
+package local
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+)
+
+// Service is a participant's process in one region.
+type Service struct {
+	*Node
+	// application and migrate may be nil.
+	application *Node
+	migrate     func(context.Context) error
+	isShared    bool
+}
+
+// Recipe has the keys of a topology file that say how to start a participant.
+type Recipe struct {
+	Command, Application, Migrate []string
+	Env                           map[string]string
+	Ready, Placement              string
+}
+
+// Service returns a topology's service that has not started. The logs of its application and its migration begin with name.
+func (d *Deployment) Service(name string, r Recipe, values Placeholders) (*Service, error) {
+	env, err := values.Environment(r.Env)
+	env = append(env, d.Env...)
+	node := func(name string, command []string, addr, ready string) *Node {
+		args, expandErr := values.Expand(command)
+		program, findErr := FindProgram(d.Bin, args[0])
+		program, absErr := filepath.Abs(program)
+		err = cmp.Or(err, expandErr, findErr, absErr)
+		n := d.Node(name, Command{Program: program, Args: args[1:], Addr: addr, Ready: ready})
+		n.Spec.Env = env
+		return n
+	}
+	s := &Service{Node: node(name, r.Command, values.Listen, "http://"+values.Listen+r.Ready), isShared: r.Placement == "shared"}
+	if len(r.Application) > 0 {
+		s.application = node(name+"-application", r.Application, values.App, "")
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", name, err)
+	}
+	s.migrate = func(ctx context.Context) error {
+		if err := os.MkdirAll(values.Dir, 0o700); err != nil {
+			return err
+		}
+		return values.Migrate(ctx, r.Migrate, env, d.Bin, filepath.Join(d.Dir, name+"-migrate.log"))
+	}
+	return s, nil
+}
+
+// StartService runs a service's migration, and starts its application and then the service.
+// It waits until the service listens, or with CoordinatorsFirst until it is ready.
+func (d *Deployment) StartService(ctx context.Context, s *Service) error {
+	if s.isShared {
+		d.sharedStart.Lock()
+		defer d.sharedStart.Unlock()
+	}
+	if s.migrate != nil && !s.Alive() {
+		if err := s.migrate(ctx); err != nil {
+			return fmt.Errorf("%s: %w", s.Name, err)
+		}
+	}
+	if err := s.application.ensure(ctx, ""); err != nil {
+		return err
+	}
+	if d.CoordinatorsFirst {
+		return s.ensure(ctx, s.Ready)
+	}
+	return s.ensure(ctx, "")
+}
