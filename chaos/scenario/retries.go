@@ -2,67 +2,66 @@ package scenario
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
-	"fmt"
-	"os"
-	"path/filepath"
+	"strings"
+	"time"
 
+	"github.com/lockstep-tx/lockstep/chaos/check"
 	"github.com/lockstep-tx/lockstep/chaos/fault"
 	"github.com/lockstep-tx/lockstep/chaos/internal/retries"
 )
 
 // retryScenarios have their own clients and checker, and take the operator's commands from the runbooks.
 func retryScenarios() []Scenario {
-	one := func(id, title string, o retries.Options) Scenario {
+	one := func(id, title string, s *retries.Schedule) Scenario {
 		return Scenario{ID: "O5-" + id, Title: "clients retry in both regions while the failover runbooks are executed: " + title,
-			Fault: fault.Lost{}, Arms: []string{"I15"}, Lost: true, Files: o.DisksGone, retries: &o}
+			Fault: fault.Lost{}, Arms: []string{"I15"}, Lost: true, retries: s}
 	}
+	erased := one("erased", "the failed region's disks are lost", retries.DiskLossRunbooks())
+	erased.Files = true
 	return []Scenario{
-		one("block", "--at-risk block", retries.Options{AtRisk: "block"}),
-		one("limit", "--at-risk limit", retries.Options{AtRisk: "limit --cap 200"}),
-		one("allow", "--at-risk allow", retries.Options{AtRisk: "allow"}),
-		one("erased", "the failed region's disks are lost", retries.Options{AtRisk: "allow", DisksGone: true}),
+		one("block", "--at-risk block", retries.RegionLossRunbooks("block")),
+		one("limit", "--at-risk limit", retries.RegionLossRunbooks("limit --cap 200")),
+		one("allow", "--at-risk allow", retries.RegionLossRunbooks("allow")),
+		erased,
 		{ID: "O6", Title: "the payment service's handover with a partition and a kill at each step, late tries, and a replica that differs",
-			Fault: fault.Lost{}, Arms: []string{"I15"}, Lost: true, retries: &retries.Options{HandoverSteps: true}},
+			Fault: fault.Lost{}, Arms: []string{"I15"}, Lost: true, retries: retries.InterruptedHandovers()},
 	}
 }
 
 func (r *running) playRetries(ctx context.Context) error {
 	if r.o.Disabled {
 		r.res.inconclusive("%v: no region was killed", fault.ErrNoEffect)
-		return nil
+		return r.compareAfterRetries(ctx)
 	}
-	o := *r.s.retries
-	o.Seed, o.Dir, o.Brief = r.o.Seed, r.dir, r.o.Brief
-	o.Say = func(format string, args ...any) {
-		r.o.Say("%s, %d s: %s", r.s.ID, r.log.Now()/1e9, fmt.Sprintf(format, args...))
+	s := *r.s.retries
+	s.Seed, s.Brief = r.o.Seed, r.o.Brief
+	setup := retries.Setup{Wallets: r.d, Dir: r.dir, Out: r.o.Dir, HangAfter: time.Minute,
+		Say: func(format string, args ...any) { r.o.Say(r.s.ID+","+format, args...) }}
+	isComplete := false
+	err := retries.Play(ctx, s, setup, func(o retries.Outcome) {
+		r.res.Record(o)
+		isComplete = o.Err == nil || errors.Is(o.Err, retries.ErrNoEffect)
+	})
+	if err != nil || !isComplete { // A region may still be down.
+		return err
 	}
-	result, failed := retries.Run(ctx, r.d, o)
-	for _, request := range result.Requests {
-		r.res.Ops += len(request.Answers)
-		for _, answer := range request.Answers {
-			if answer.Error != "" {
-				r.res.Unknown++
-			}
-		}
+	return r.compareAfterRetries(ctx)
+}
+
+// Record fills in the result from a scenario of a schedule. Settle then gives the verdict.
+func (r *Result) Record(o retries.Outcome) {
+	r.Checks = o.Checks
+	r.Seconds = o.Seconds
+	r.Effective = fault.Evidence{What: strings.Join(o.Effects, "; "), Counts: o.Counts}
+	r.Recovered = fault.Evidence{What: o.Compared}
+	r.InFlight, r.Ops, r.Unknown = o.InFlight, int(o.Counts[retries.Attempts]), int(o.Counts[retries.Unanswered])
+	r.Measure(o.Trace)
+	if v, ok := errors.AsType[*retries.Violation](o.Err); ok {
+		r.Checks = append(r.Checks, check.Broken(v.Expected, v.Err))
+	} else if errors.Is(o.Err, retries.ErrNoEffect) {
+		r.inconclusive("%v", o.Err)
+	} else if o.Err != nil {
+		r.Harness = o.Err.Error()
 	}
-	r.res.Measure(result.Trace)
-	r.res.Effective = fault.Evidence{Counts: result.Counts,
-		What: fmt.Sprintf("%d requests were sent %d times; %d needed a settlement", len(result.Requests), r.res.Ops, result.Counts["settled"])}
-	raw, err := json.Marshal(result.Retries)
-	if err == nil {
-		err = os.WriteFile(filepath.Join(r.o.Dir, "retries.json"), raw, 0o600)
-	}
-	if failed != nil && ctx.Err() == nil && len(result.Requests) > 0 {
-		return &fault.Broken{Promise: "the runbooks end with equal replicas and an outcome for every request", Err: errors.Join(failed, err)}
-	}
-	if failed != nil {
-		return errors.Join(failed, err)
-	}
-	r.res.Checks = append(r.res.Checks, result.Check())
-	if missing := result.Unexercised(o); len(missing) > 0 {
-		r.res.inconclusive("the run had none of these: %q", missing)
-	}
-	return err
 }

@@ -212,10 +212,7 @@ func (r *running) play(ctx context.Context) (e *check.Evidence, err error) {
 		return nil, r.playCareless(ctx)
 	}
 	if r.s.retries != nil {
-		if err := r.playRetries(ctx); err != nil {
-			return nil, err
-		}
-		return nil, r.compareAfterRetries(ctx)
+		return nil, r.playRetries(ctx)
 	}
 	r.env = fault.Env{Deployment: r.d, Log: r.log, Server: r.own, Slow: r.o.Slow, Seed: r.o.Seed, Draws: r.draws(), Dir: r.o.Dir}
 	if err := r.s.Fault.Available(r.env); err != nil {

@@ -72,8 +72,8 @@ type Scenario struct {
 	// Syncs has their syncs be such that they can be slowed, and made to fail.
 	Syncs bool
 
-	// retries replaces the load, the fault and the checkers with those of package retries.
-	retries *retries.Options
+	// retries replaces the load, the fault and the checkers with those of a schedule.
+	retries *retries.Schedule
 	// isCareless replaces them with those of package careless.
 	isCareless bool
 }

@@ -45,12 +45,8 @@ func (c *dtmCmd) Run(ctx context.Context, out io.Writer) error {
 			return usageError{fmt.Errorf("--store: there is no store %q: %v", s, dtm.Stores())}
 		}
 	}
-	if c.Bin == "" {
-		exe, err := os.Executable()
-		if err != nil {
-			return err
-		}
-		c.Bin = filepath.Dir(exe)
+	if err := defaultBin(&c.Bin); err != nil {
+		return err
 	}
 	if c.Seed == 0 {
 		c.Seed = uint64(time.Now().UnixNano() % 1_000_000)

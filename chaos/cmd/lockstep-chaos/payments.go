@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/chaos/check"
-	"github.com/lockstep-tx/lockstep/chaos/fault"
 	"github.com/lockstep-tx/lockstep/chaos/internal/retries"
 	"github.com/lockstep-tx/lockstep/chaos/proc"
 	"github.com/lockstep-tx/lockstep/chaos/report"
@@ -50,11 +49,9 @@ type scheduleRunner struct {
 }
 
 func (f paymentFlags) runner(out io.Writer) (*scheduleRunner, error) {
-	self, err := os.Executable()
-	if err != nil {
+	if err := defaultBin(&f.Bin); err != nil {
 		return nil, err
 	}
-	f.Bin = cmp.Or(f.Bin, filepath.Dir(self))
 	f.Devctl = cmp.Or(f.Devctl, filepath.Join(f.Bin, "devctl"))
 	f.KafkaLibs = cmp.Or(f.KafkaLibs, proc.KafkaLibs())
 	f.Seed = cmp.Or(f.Seed, uint64(1+time.Now().UnixNano()%1_000_000))
@@ -83,7 +80,11 @@ func (r *scheduleRunner) play(ctx context.Context, s retries.Schedule, name stri
 		r.print(&res)
 		results = append(results, res)
 	}
-	err := retries.Play(ctx, s, setup, func(o retries.Outcome) { add(resultOf(o)) })
+	err := retries.Play(ctx, s, setup, func(o retries.Outcome) {
+		res := scenario.Result{ID: o.Fault.Kind, Title: o.Fault.String()}
+		res.Record(o)
+		add(res)
+	})
 	for _, f := range s.Scenarios[len(results):] {
 		add(scenario.Result{ID: f.Kind, Title: f.String(), Reasons: []string{"inconclusive: the run ended before this scenario's result"}})
 	}
@@ -94,21 +95,6 @@ func (r *scheduleRunner) play(ctx context.Context, s retries.Schedule, name stri
 		r.log.Printf("%s on %d regions: %s", name, s.Regions, automaticSteps(results))
 	}
 	return results
-}
-
-func resultOf(o retries.Outcome) scenario.Result {
-	res := scenario.Result{ID: o.Fault.Kind, Title: o.Fault.String(), Checks: o.Checks, Seconds: o.Seconds,
-		Effective: fault.Evidence{What: strings.Join(o.Effects, "; "), Counts: o.Counts}, Recovered: fault.Evidence{What: o.Compared},
-		InFlight: o.InFlight, Ops: int(o.Counts[retries.Attempts]), Unknown: int(o.Counts[retries.Unanswered])}
-	res.Measure(o.Trace)
-	if v, ok := errors.AsType[*retries.Violation](o.Err); ok {
-		res.Checks = append(res.Checks, check.Broken(v.Expected, v.Err))
-	} else if errors.Is(o.Err, retries.ErrNoEffect) {
-		res.Reasons = []string{"inconclusive: " + o.Err.Error()}
-	} else if o.Err != nil {
-		res.Harness = o.Err.Error()
-	}
-	return res
 }
 
 // print differs from report.One in showing the evidence of every check.
@@ -134,11 +120,7 @@ func (r *scheduleRunner) finish() error {
 	if err := errors.Join(r.run.Write(r.Out), summarize(&r.run, os.Getenv("GITHUB_STEP_SUMMARY"))); err != nil {
 		return err
 	}
-	r.log.Print(r.run.Summary())
-	if code := r.run.Exit(); code != report.ExitHeld {
-		return exitError(code)
-	}
-	return nil
+	return conclude(r.log.Writer(), &r.run)
 }
 
 type paymentsCmd struct {

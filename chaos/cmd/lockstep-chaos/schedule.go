@@ -44,12 +44,8 @@ func (f realFlags) replayer(ctx context.Context, out io.Writer, path, name strin
 	if err != nil {
 		return nil, nil, usageError{err}
 	}
-	if f.Bin == "" {
-		exe, err := os.Executable()
-		if err != nil {
-			return nil, nil, err
-		}
-		f.Bin = filepath.Dir(exe)
+	if err := defaultBin(&f.Bin); err != nil {
+		return nil, nil, err
 	}
 	if i, err := os.Stat(path); err == nil && !i.IsDir() {
 		path = filepath.Dir(path)

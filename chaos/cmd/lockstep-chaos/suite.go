@@ -96,12 +96,8 @@ func (c *runCmd) Run(ctx context.Context, out io.Writer) error {
 	}
 	// With nothing named the sweep is part of the pull-request set, if it supports the participant.
 	sweeps = sweeps && !slices.Contains(c.Without, sweepID) && unsupported == nil && !c.NoFault
-	if c.Bin == "" {
-		exe, err := os.Executable()
-		if err != nil {
-			return err
-		}
-		c.Bin = filepath.Dir(exe)
+	if err := defaultBin(&c.Bin); err != nil {
+		return err
 	}
 	if c.Seed == 0 {
 		c.Seed = uint64(time.Now().UnixNano() % 1_000_000)
@@ -143,11 +139,7 @@ func (c *runCmd) Run(ctx context.Context, out io.Writer) error {
 	if run.Exit() != report.ExitViolation { // Keep a violation near the end of the log.
 		run.Sometimes(out)
 	}
-	fmt.Fprintln(out, run.Summary())
-	if code := run.Exit(); code != report.ExitHeld {
-		return exitError(code)
-	}
-	return nil
+	return conclude(out, run)
 }
 
 // again is the command that draws the same once more, with what was given to this one.
@@ -332,11 +324,7 @@ func (c *checkCmd) Run(out io.Writer) error {
 	if run.Exit() != report.ExitViolation { // Keep a violation near the end of the log.
 		run.Sometimes(out)
 	}
-	fmt.Fprintln(out, run.Summary())
-	if code := run.Exit(); code != report.ExitHeld {
-		return exitError(code)
-	}
-	return nil
+	return conclude(out, run)
 }
 
 type doctorCmd struct {
@@ -346,12 +334,8 @@ type doctorCmd struct {
 
 // Run says what the suite finds here.
 func (c *doctorCmd) Run(ctx context.Context, out io.Writer) error {
-	if c.Bin == "" {
-		exe, err := os.Executable()
-		if err != nil {
-			return err
-		}
-		c.Bin = filepath.Dir(exe)
+	if err := defaultBin(&c.Bin); err != nil {
+		return err
 	}
 	var bad error
 	line := func(what string, err error, without string) {
@@ -422,6 +406,25 @@ func (c *doctorCmd) serves(ctx context.Context, variable string) error {
 	}
 	if err != nil {
 		return fmt.Errorf("%s: %w", variable, err)
+	}
+	return nil
+}
+
+// defaultBin sets an omitted --bin to this program's directory.
+func defaultBin(bin *string) error {
+	if *bin != "" {
+		return nil
+	}
+	self, err := os.Executable()
+	*bin = filepath.Dir(self)
+	return err
+}
+
+// conclude prints a run's summary and returns its exit code.
+func conclude(out io.Writer, run *report.Run) error {
+	fmt.Fprintln(out, run.Summary())
+	if code := run.Exit(); code != report.ExitHeld {
+		return exitError(code)
 	}
 	return nil
 }

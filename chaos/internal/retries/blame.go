@@ -3,7 +3,6 @@ package retries
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
 	"slices"
 	"strings"
@@ -108,9 +107,8 @@ const headlineLimit = 30 * time.Second
 // requireHeadline fails if status keeps leading with a critical issue or a server that no fault explains. The status watcher judges a green status.
 func (p *player) requireHeadline(ctx context.Context) error {
 	if err := within(ctx, headlineLimit, func() error {
-		out, err := p.operate(ctx, nil, "region", "status", "-o", "json")
 		var regions []struct{ Issues []headline }
-		if err := cmp.Or(err, json.NewDecoder(strings.NewReader(out)).Decode(&regions)); err != nil {
+		if err := p.decode(ctx, &regions, "region", "status"); err != nil {
 			return fmt.Errorf("read the status: %w", err)
 		}
 		if len(regions) == 0 || len(regions[0].Issues) == 0 {
@@ -127,7 +125,7 @@ func (p *player) requireHeadline(ctx context.Context) error {
 
 // judgeAvailability leaves an open load to its benchmark, because that load may exceed what the machine can serve.
 func (p *player) judgeAvailability() {
-	if p.rate == 0 {
+	if p.Rate == 0 {
 		result := availability.Judge(p.outcome.Trace, p.outcome.Fault.reachOf)
 		p.say("%s", result.Arming)
 		p.outcome.Checks = append(p.outcome.Checks, result)

@@ -44,27 +44,27 @@ func writeSigningKey(path string) error {
 }
 
 // subscribe tells each region, so that neither books a payment with cached settings.
-func (r *run) subscribe(ctx context.Context) error {
+func (p *player) subscribe(ctx context.Context) error {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 		var m paymentMessage
 		if err := json.NewDecoder(req.Body).Decode(&m); err != nil {
 			http.Error(w, err.Error(), http.StatusBadRequest)
 			return
 		}
-		r.messages.Store(m.ID, m)
+		p.messages.Store(m.ID, m)
 	}))
-	r.closers = append(r.closers, func() error { server.Close(); return nil })
+	p.closers = append(p.closers, func() error { server.Close(); return nil })
 	channels := ""
-	if r.allRequests {
+	if p.AllRequests {
 		channels = `"channels":{"card":{"currencies":["CNY"]}},`
 	}
-	return r.putEverywhere(ctx, "/settings", fmt.Sprintf(`{"zone":%q,%s"subscribers":{"suite":{"url":%q}}}`, r.zone, channels, server.URL))
+	return p.putEverywhere(ctx, "/settings", fmt.Sprintf(`{"zone":%q,%s"subscribers":{"suite":{"url":%q}}}`, p.zone, channels, server.URL))
 }
 
-func (r *run) putEverywhere(ctx context.Context, path, document string) error {
-	return eventually(ctx, func() error {
-		for region := range r.shops {
-			response, err := bench.NewHTTP(nil).Send(ctx, http.MethodPut, r.shopURL(region)+path, "", document)
+func (p *player) putEverywhere(ctx context.Context, path, document string) error {
+	return p.retry(ctx, func() error {
+		for region := range p.shops {
+			response, err := bench.NewHTTP(nil).Send(ctx, http.MethodPut, p.shopURL(region)+path, "", document)
 			if err != nil || response.Status != http.StatusOK {
 				return errors.Join(fmt.Errorf("PUT %s: %s", path, response), err)
 			}
@@ -73,32 +73,23 @@ func (r *run) putEverywhere(ctx context.Context, path, document string) error {
 	})
 }
 
-// balancesAndBooks adds to balances, once the region has nothing left to book or deliver.
-func (r *run) balancesAndBooks(ctx context.Context, region int) (map[string]int64, error) {
-	all, err := r.balances(ctx, region)
-	if err != nil || !r.payments() {
-		return all, err
-	}
-	return all, eventually(ctx, func() error { return r.addBooks(ctx, region, all) })
-}
-
 // addBooks adds each merchant's booked and announced income. It fails while the region has something to book or deliver.
-func (r *run) addBooks(ctx context.Context, region int, all map[string]int64) error {
-	if state, err := checkout.ReadBooks(ctx, r.http, r.shopURL(region)); err != nil || !state.Complete() {
+func (p *player) addBooks(ctx context.Context, region int, all map[string]int64) error {
+	if state, err := checkout.ReadBooks(ctx, p.http, p.shopURL(region)); err != nil || !state.Complete() {
 		return errors.Join(fmt.Errorf("the payment service's books are not complete: %+v", state), err)
 	}
-	for _, id := range r.accounts() {
+	for _, id := range p.accounts() {
 		var book struct{ Balances map[string]map[string]int64 }
-		if err := r.call(ctx, r.shopURL(region)+"/merchants/"+url.PathEscape(id)+"/balances", nil, nil, &book); err != nil {
+		if err := p.call(ctx, p.shopURL(region)+"/merchants/"+url.PathEscape(id)+"/balances", nil, nil, &book); err != nil {
 			return err
 		}
 		all[booked+id] = book.Balances["merchant"]["CNY"] + book.Balances["payouts"]["CNY"]
 		all[announced+id] = 0
-		if r.allRequests {
+		if p.AllRequests {
 			all[paidOut+id], all[toppedUp+id] = book.Balances["payouts"]["CNY"], 0
 		}
 	}
-	for _, value := range r.messages.Range {
+	for _, value := range p.messages.Range {
 		m := value.(paymentMessage)
 		if m.Merchant == "" { // The daily report covers openings, deposits and withdrawals.
 			continue
@@ -112,8 +103,8 @@ func (r *run) addBooks(ctx context.Context, region int, all map[string]int64) er
 	return nil
 }
 
-func (r *run) accounts() (ids []string) {
-	for _, region := range r.d.All() {
+func (p *player) accounts() (ids []string) {
+	for _, region := range p.d.All() {
 		ids = append(ids, region.Accounts...)
 	}
 	return ids

@@ -5,12 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
-	"slices"
 	"strconv"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/chaos/check"
 	"github.com/lockstep-tx/lockstep/chaos/internal/checkout"
+	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
 // expectAccount records the opening balances of an id's buyer, merchant and article.
@@ -20,8 +20,20 @@ func (p *player) expectAccount(id string) {
 	}
 	p.opening[booked+id] = 0
 	p.opening[announced+id] = 0
-	if p.allRequests {
+	if p.AllRequests {
 		p.opening[paidOut+id], p.opening[toppedUp+id] = 0, 0
+	}
+}
+
+// expectBuyer names a new buyer in one of a region's initial slots, and records its opening balance.
+func (p *player) expectBuyer(region int, balance int64) string {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for n := 0; ; n++ {
+		if id := fmt.Sprint("new", len(p.opening), "x", n); slot.Of(id)%len(p.shops) == region {
+			checkout.Account{Kind: "buyer", ID: id, Balance: balance}.AddOpening(p.opening)
+			return id
+		}
 	}
 }
 
@@ -41,14 +53,21 @@ func (p *player) compare(ctx context.Context) (money check.Result, _ error) {
 	if money = e.Check(); money.Count > 0 { // Waiting cannot resolve contradictory answers.
 		return money, &Violation{"each request has one outcome", errors.New(money.Violations[0])}
 	}
+	p.closing = e.Balances
 	var untrue *Violation
 	if err := p.await(ctx, "balances, books and messages match the clients' answers", func() (err error) {
 		for i, region := range p.d.All() {
 			all := map[string]int64{}
 			e.Balances[region.Name] = all
-			err = errors.Join(err, p.addShopBalances(ctx, i, all), p.addBooks(ctx, i, all), p.audit(ctx, i))
+			err = errors.Join(err, p.addMoney(ctx, i, all))
 		}
-		if money = e.Check(); len(wrongBalances(e, p.orders)) > 0 {
+		if money = e.Check(); p.usesWallets() { // They have drained, so a wrong amount is final.
+			return err
+		}
+		for i := range p.shops { // The service compares its orders with its balances.
+			err = errors.Join(err, checkout.Audit(ctx, p.http, p.shopURL(i)))
+		}
+		if len(wrongBalances(e, p.orders)) > 0 {
 			if untrue = p.falseSuccess(ctx); untrue != nil {
 				return nil // It is returned below.
 			}
@@ -60,10 +79,12 @@ func (p *player) compare(ctx context.Context) (money check.Result, _ error) {
 	if untrue != nil {
 		return money, untrue
 	}
-	if err := p.awaitReports(ctx, totalsOf(p.opening, p.orders)); err != nil {
-		return money, err
+	if !p.usesWallets() {
+		if err := p.awaitReports(ctx, totalsOf(p.opening, p.orders)); err != nil {
+			return money, err
+		}
 	}
-	if err := p.await(ctx, "every transaction finishes", func() error { return p.finished(ctx) }); err != nil {
+	if err := p.awaitFinished(ctx); err != nil {
 		return money, err
 	}
 	return money, p.await(ctx, "the regions are equal", func() error {
@@ -72,12 +93,11 @@ func (p *player) compare(ctx context.Context) (money check.Result, _ error) {
 }
 
 func (p *player) verifyDrift(ctx context.Context) error {
-	return p.command(ctx, slices.Concat([]string{"drift", "verify"}, scanAll, p.scanWindow)...)
-}
-
-// audit reads the service's own comparison of its orders with its balances.
-func (p *player) audit(ctx context.Context, region int) error {
-	return checkout.Audit(ctx, p.http, p.shopURL(region))
+	args := append([]string{"drift", "verify"}, scanAll...)
+	if p.keepFinished > 0 { // The scan must stay within the retention.
+		args = append(args, "--since", (p.keepFinished * 4 / 5).String())
+	}
+	return p.command(ctx, args...)
 }
 
 var scanFinished = regexp.MustCompile(`(?m)^lockstep_drift_scan_finished_timestamp_seconds\S* (\S+)`)

@@ -14,7 +14,7 @@ import (
 
 // conflicts are the orders that east decides without replicating them, and whose retries invite the opposite decision.
 type conflicts struct {
-	*run
+	*player
 	// East commits these. Nobody retries the first; an operator aborts the others, one of them with a branch confirmed in west.
 	unknown, overruled, halfConfirmed *order
 	// East aborts these. Only the first leaves no evidence outside east, so only its retry may commit.
@@ -24,15 +24,15 @@ type conflicts struct {
 // large is an amount that an account can pay only once.
 const large = proc.Deposit * 6 / 10
 
-func (r *run) newConflicts() *conflicts {
-	scripted := func(p protocol, from, to string, amount int64) *order {
-		o := r.newOrder(p, from, to, amount)
+func (p *player) newConflicts() *conflicts {
+	scripted := func(kind protocol, from, to string, amount int64) *order {
+		o := p.newOrder(kind, from, to, amount)
 		o.scripted = true
 		return o
 	}
-	a, b, far := r.d.Reserved.Spender, r.d.Reserved.Payee, r.d.Reserved.Suspense
+	a, b, far := p.d.Reserved.Spender, p.d.Reserved.Payee, p.d.Reserved.Suspense
 	return &conflicts{
-		run: r, unknown: scripted(execute, b, far, 101), overruled: scripted(clientTCC, a, b, large), halfConfirmed: scripted(clientTCC, b, far, 103),
+		player: p, unknown: scripted(execute, b, far, 101), overruled: scripted(clientTCC, a, b, large), halfConfirmed: scripted(clientTCC, b, far, 103),
 		abortedLocally: scripted(clientTCC, b, a, 17), abortedAcross: scripted(clientTCC, b, far, 19), compensated: scripted(saga, a, b, 23),
 	}
 }
@@ -43,21 +43,21 @@ func (c *conflicts) beforeFailure(ctx context.Context) (err error) {
 		err = errors.Join(err, c.expect(ctx, stage, o, east, o.send, history.Committed))
 	}
 	for _, o := range []*order{c.abortedLocally, c.abortedAcross} {
-		err = errors.Join(err, c.expect(ctx, stage, o, east, (*run).giveUp, history.Aborted))
+		err = errors.Join(err, c.expect(ctx, stage, o, east, (*player).giveUp, history.Aborted))
 	}
 	c.points.refuse.Store(c.compensated.Key, true)
 	defer c.points.refuse.Clear()
-	return errors.Join(err, c.expect(ctx, stage, c.compensated, east, saga.send, history.Aborted), c.finished(ctx))
+	return errors.Join(err, c.expect(ctx, stage, c.compensated, east, saga.send, history.Aborted), c.awaitFinished(ctx))
 }
 
 // overspends reports whether the payer spends the money of the overruled order a second time.
-func (c *conflicts) overspends() bool { return c.AtRisk == "allow" && !c.d.Foreign }
+func (c *conflicts) overspends() bool { return c.outcome.Fault.atRisk == "allow" && !c.d.Foreign }
 
 func (c *conflicts) afterFailover(ctx context.Context) error {
 	const stage = "after the failover"
 	err := errors.Join(c.operatorAborts(ctx, c.overruled), c.operatorAborts(ctx, c.halfConfirmed),
 		c.expect(ctx, stage, c.compensated, west, saga.send, history.Aborted))
-	if c.AtRisk != "block" {
+	if c.outcome.Fault.atRisk != "block" {
 		err = errors.Join(err, c.expect(ctx, stage, c.abortedLocally, west, clientTCC.send, history.Committed))
 	}
 	if value, _ := c.attempt(ctx, stage, c.abortedAcross, west, clientTCC.send); value == history.Committed { // otherwise in doubt or aborted
@@ -72,15 +72,15 @@ func (c *conflicts) afterFailover(ctx context.Context) error {
 	return c.pay(ctx, stage, c.d.Reserved.Spender, c.d.Reserved.Suspense, large)
 }
 
-func (r *run) pay(ctx context.Context, stage, from, to string, amount int64) error {
-	return r.expect(ctx, stage, r.newOrder(execute, from, to, amount), west, execute.send, history.Committed)
+func (p *player) pay(ctx context.Context, stage, from, to string, amount int64) error {
+	return p.expect(ctx, stage, p.newOrder(execute, from, to, amount), west, execute.send, history.Committed)
 }
 
 // operatorAborts has a client give up its retry, which must leave it in doubt, and then aborts it as a careless operator would.
 func (c *conflicts) operatorAborts(ctx context.Context, o *order) error {
 	var value history.Value
-	if err := eventually(ctx, func() (err error) {
-		if value, err = c.attempt(ctx, "after the failover", o, west, (*run).giveUp); inDoubt(err) {
+	if err := c.retry(ctx, func() (err error) {
+		if value, err = c.attempt(ctx, "after the failover", o, west, (*player).giveUp); inDoubt(err) {
 			return nil
 		}
 		return err
@@ -104,7 +104,7 @@ func (c *conflicts) operatorAborts(ctx context.Context, o *order) error {
 func (c *conflicts) settle(ctx context.Context) error {
 	b := c.openRunbook("divergence", "What to do")
 	b.until(ctx, "region divergence", c.overruled.Key)
-	b.once(ctx, "region divergence post --dry-run", 0)
+	b.once(ctx, "region divergence post --dry-run")
 	b.do(func() error {
 		return c.expect(ctx, "after the dry run", c.overruled, west, clientTCC.send, history.Aborted)
 	})
@@ -124,18 +124,18 @@ func (c *conflicts) settle(ctx context.Context) error {
 	})
 	for _, flags := range [][]string{nil, {"--gid", c.overruled.Key}} {
 		b.do(func() error {
-			return c.tool(ctx, append([]string{"region", "divergence", "post", "--reason", "a repeat"}, flags...)...)
+			return c.command(ctx, append([]string{"region", "divergence", "post", "--reason", "a repeat"}, flags...)...)
 		})
 	}
 	return b.end()
 }
 
 func (c *conflicts) runSettlement(ctx context.Context, code int, text string, args []string) error {
-	out, err := c.lockstep(ctx, code, args...)
+	out, err := c.requireExit(ctx, code, args...)
 	if err != nil {
 		return err
 	}
-	c.Say("%s", out)
+	c.say("%s", out)
 	if !strings.Contains(out, text) {
 		return fmt.Errorf("the settlement does not print %q", text)
 	}

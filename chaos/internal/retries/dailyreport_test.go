@@ -11,7 +11,7 @@ import (
 )
 
 func TestTheClientsTotalsCountEachCommitOnce(t *testing.T) {
-	r := newRun(nil, Options{})
+	r := newPlayer(Schedule{}, Setup{})
 	for amount, kind := range map[int64]protocol{
 		5000: accountOpening, 700: deposit, 30: withdrawal, 400: payment, 50: bill, 6: refund, 10: reversal, 200: topUp, 90: cardSale, 0: payout,
 	} {
@@ -33,7 +33,7 @@ func TestAPaymentMayReadReversedOnlyAfterItsReversal(t *testing.T) {
 		http.Error(w, `{"type":"/problems/reversed"}`, http.StatusConflict)
 	}))
 	defer server.Close()
-	p := &player{run: newRun(nil, Options{})}
+	p := newPlayer(Schedule{}, Setup{})
 	for want, kind := range map[history.Value]protocol{history.None: refund, history.Committed: reversal} {
 		paid := p.newPayment("ann", "shop", 100)
 		p.newReturn(kind, paid, 100)

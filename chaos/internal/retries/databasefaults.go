@@ -23,9 +23,7 @@ const resumeWithin = 30 * time.Second
 
 // scriptedPayment returns a payment that stays in the slot of one id. No client repeats it.
 func (p *player) scriptedPayment(id string) *order {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.newOrder(payment, id, id, 50)
+	return p.newPayment(id, id, 50)
 }
 
 // awaitCommit repeats an order in a region until it is acknowledged.
@@ -88,7 +86,7 @@ func (p *player) loseHost(ctx context.Context, f Fault, region *proc.Region) err
 	defer region.DatabaseLink.Heal()
 	var died time.Time
 	var orphans int64
-	if err := within(ctx, p.setup.HangAfter, func() (err error) {
+	if err := p.retry(ctx, func() (err error) {
 		died, orphans, err = p.orphanSessions(ctx, region)
 		return errors.Join(err, need(orphans > 0, "no session was left in a transaction"))
 	}); err != nil {
@@ -119,7 +117,7 @@ func (p *player) orphanSessions(ctx context.Context, region *proc.Region) (died 
 	if err != nil {
 		return died, 0, err
 	}
-	err = within(ctx, p.setup.HangAfter, func() error {
+	err = p.retry(ctx, func() error {
 		waiting, err := countIn(ctx, region, sessions+"wait_event = 'relation' AND query LIKE '%FOR UPDATE%'")
 		return errors.Join(err, need(waiting > 0, "no call waits for its accounts"))
 	})
@@ -203,10 +201,7 @@ func (p *player) retryUnreplicated(ctx context.Context, region *proc.Region, pai
 	if err := failCalls(ctx, region, "NEW.gid LIKE '%-0' AND NEW.state = 'pending' AND NEW.account = 'buyer:{"+paid.from+"}'"); err != nil {
 		return nil, err
 	}
-	p.mu.Lock()
-	retried := []*order{p.newOrder(refund, paid.from, paid.to, 20), p.newOrder(payment, paid.from, paid.to, 30), p.newOrder(deposit, paid.from, paid.to, 500)}
-	retried[0].paymentID = paid.paymentID
-	p.mu.Unlock()
+	retried := []*order{p.newReturn(refund, paid, 20), p.newOrder(payment, paid.from, paid.to, 30), p.newOrder(deposit, paid.from, paid.to, 500)}
 	for _, o := range retried {
 		if err := p.awaitCommit(ctx, "a request succeeds after its first attempt has timed out", o, region.Name); err != nil {
 			return nil, err

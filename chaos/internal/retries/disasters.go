@@ -16,7 +16,6 @@ import (
 	"github.com/lockstep-tx/lockstep/chaos/history"
 	"github.com/lockstep-tx/lockstep/chaos/internal/bench"
 	"github.com/lockstep-tx/lockstep/chaos/proc"
-	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
 // This file has the faults that lose a region's disks, or two regions in turn. The load pauses until the failover, so that
@@ -54,11 +53,7 @@ func (p *player) replicated(ctx context.Context, region int) error {
 
 // newBuyer opens a buyer in a region that the load does not use.
 func (p *player) newBuyer(ctx context.Context, region string) (id string, _ error) {
-	for n := len(p.opening); id == "" || slot.Of(id)%len(p.shops) != p.indexOf(region); n++ {
-		id = fmt.Sprint("scripted", len(p.opening), "x", n)
-	}
-	p.opening["buyer "+id] = proc.Deposit
-	p.opening["held by buyer "+id] = 0
+	id = p.expectBuyer(p.indexOf(region), proc.Deposit)
 	return id, p.await(ctx, "a buyer is opened", func() error {
 		return p.call(ctx, p.shopURL(p.indexOf(region))+"/accounts", nil, map[string]any{"kind": "buyer", "id": id, "balance": proc.Deposit}, nil)
 	})
@@ -78,7 +73,7 @@ func (p *player) stopReplication(ctx context.Context, region string) (buyer stri
 }
 
 func (p *player) newPayment(buyer, merchant string, amount int64) *order {
-	return p.addOrder(payment, buyer, merchant, amount)
+	return p.newOrder(payment, buyer, merchant, amount)
 }
 
 // refuseOverdraft repeats a payment that the buyer cannot afford in a region, for as long as operation runs.
@@ -128,7 +123,7 @@ func (p *player) loseAllDisks(ctx context.Context, f Fault) error {
 		return err
 	}
 	pay := p.payPartly
-	if p.bounded {
+	if p.MaxUnreplicatedAge != "" {
 		pay = p.payBeyondTheBound
 	}
 	spent, err := pay(ctx, f, buyer)
@@ -161,7 +156,7 @@ func (p *player) loseAllDisks(ctx context.Context, f Fault) error {
 		p.effect("the operator aborted an acknowledged payment")
 	}
 	resume()
-	if err := p.requireInLostWindow(ctx, f.Region, lostAt); err != nil {
+	if err := p.requireInLostWindow(ctx, lostAt, "region", "settle", "--from", f.Region, "--reason", "chaos", "--dry-run"); err != nil {
 		return err
 	}
 	if err := p.restartRegion(ctx, region, emptyDatabases...); err != nil {
@@ -239,15 +234,12 @@ func (p *player) payBeyondTheBound(ctx context.Context, f Fault, buyer string) (
 	return 400, p.awaitCommit(ctx, "a lagging region takes a payment", p.newPayment(buyer, p.region(f.Region).Accounts[0], 400), f.Region)
 }
 
-func (p *player) requireInLostWindow(ctx context.Context, region string, lostAt time.Time) error {
-	out, err := p.operate(ctx, nil, "region", "settle", "--from", region, "--reason", "chaos", "--dry-run")
+// requireInLostWindow checks the window that a command prints.
+func (p *player) requireInLostWindow(ctx context.Context, lostAt time.Time, command ...string) error {
+	out, err := p.output(ctx, command...)
 	if err != nil {
 		return err
 	}
-	return checkLostWindow(out, lostAt)
-}
-
-func checkLostWindow(out string, lostAt time.Time) error {
 	// The payment follows lostAt, and the window is printed in whole seconds.
 	if start := windowStart.FindStringSubmatch(out); start == nil || start[1] > lostAt.Add(time.Second).UTC().Format(time.RFC3339) {
 		return &Violation{"the lost window contains every lost payment", fmt.Errorf("one was made at %s, but it prints:\n%s", lostAt.UTC(), out)}
@@ -278,7 +270,7 @@ func (p *player) failOverTwice(ctx context.Context, f Fault) error {
 			return err
 		}
 		if err := p.await(ctx, f.To+" hands its slots back", func() error {
-			out, err := p.operate(ctx, nil, "region", "status")
+			out, err := p.output(ctx, "region", "status")
 			return errors.Join(err, need(!strings.Contains(out, "slots from "+f.To) && strings.Contains(out, "slots from "+f.Region+" is block"), "it prints:\n%s", out))
 		}); err != nil {
 			return err
@@ -318,7 +310,7 @@ func (p *player) failOverAndBack(ctx context.Context, f Fault) error {
 		return err
 	}
 	statusSays := func(want bool) error {
-		out, err := p.operate(ctx, nil, "region", "status")
+		out, err := p.output(ctx, "region", "status")
 		return errors.Join(err, need(strings.Contains(out, unsettled) == want, "it prints:\n%s", out))
 	}
 	if err := p.await(ctx, "the status reports the unreplicated payment", func() error { return statusSays(true) }); err != nil {
@@ -332,7 +324,7 @@ func (p *player) failOverAndBack(ctx context.Context, f Fault) error {
 		return err
 	}
 	if err := p.await(ctx, "the first region recovers", func() error {
-		return p.command(ctx, append([]string{"region", "recover", f.Region, "--reason", "chaos"}, moveFlags...)...)
+		return p.command(ctx, recoveryOf(f.Region)...)
 	}); err != nil {
 		return err
 	}

@@ -36,7 +36,7 @@ func (p *player) injectByKind(ctx context.Context, f Fault) error {
 	region := p.region(f.Region)
 	switch f.Kind {
 	case partition:
-		return p.cut(ctx, f, slices.Concat(p.links(f.Region, f.To), p.links(f.To, f.Region)))
+		return p.cut(ctx, f, p.linksBetween(f.Region, f.To))
 	case oneWay:
 		return p.cut(ctx, f, p.links(f.Region, f.To))
 	case noArbiter:
@@ -120,7 +120,7 @@ func (p *player) hold(ctx context.Context, f Fault, unit string, measure func() 
 	p.faultStarted()
 	until := time.Now().Add(time.Duration(f.Seconds) * time.Second)
 	var n int64
-	if err := within(ctx, p.setup.HangAfter, func() (err error) {
+	if err := p.retry(ctx, func() (err error) {
 		n, err = measure()
 		return errors.Join(err, need(n > 0, "no %s", unit))
 	}); err != nil {
@@ -171,23 +171,14 @@ func (p *player) cut(ctx context.Context, f Fault, links []*netproxy.Link) error
 		return n
 	}
 	var before int64
-	cut := func() (err error) {
-		p.recorder.Inject(f.label())
+	o := p.recorded(f.label(), cutOf(links))
+	cut := func() error {
 		before = dropped()
-		for _, k := range links {
-			err = errors.Join(err, k.Cut(netproxy.Drop))
-		}
-		return err
+		return o.fail()
 	}
 	hold := func(beforeHealing func() error) error {
-		return p.hold(ctx, f, "bytes dropped", func() (int64, error) { return dropped() - before, nil }, func() error {
-			err := beforeHealing()
-			for _, k := range links {
-				k.Heal()
-			}
-			p.recorder.Heal(f.label())
-			return err
-		})
+		return p.hold(ctx, f, "bytes dropped", func() (int64, error) { return dropped() - before, nil },
+			func() error { return errors.Join(beforeHealing(), o.heal()) })
 	}
 	if f.Drift {
 		return p.driftDuringPartition(ctx, f, cut, hold)
@@ -218,7 +209,7 @@ func (p *player) killDatabase(ctx context.Context, f Fault, region *proc.Region)
 
 // startDatabase retries, because PostgreSQL does not start until the killed server's sessions have ended.
 func (p *player) startDatabase(ctx context.Context, region *proc.Region) error {
-	return within(ctx, p.setup.HangAfter, func() error { return region.Database.Start(ctx) })
+	return p.retry(ctx, func() error { return region.Database.Start(ctx) })
 }
 
 func (p *player) slowDatabase(ctx context.Context, f Fault, region *proc.Region) error {
@@ -248,7 +239,7 @@ func (p *player) fillDisk(ctx context.Context, f Fault, region *proc.Region) err
 // changeLeaders kills a region's second broker while it leads partitions.
 func (p *player) changeLeaders(ctx context.Context, f Fault, region *proc.Region) error {
 	var before map[int32]int64
-	if err := within(ctx, p.setup.HangAfter, func() (err error) {
+	if err := p.retry(ctx, func() (err error) {
 		before, err = leaders(ctx, region)
 		return errors.Join(err, need(before[2] > 0, "the second broker leads no partition"))
 	}); err != nil {

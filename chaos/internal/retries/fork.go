@@ -44,10 +44,7 @@ func (p *player) fork(ctx context.Context, f Fault, region *proc.Region) error {
 		return err
 	}
 	// The load stays paused until the fork is found, so that no transaction is left in doubt.
-	if err := p.await(ctx, "the status names the fork", func() error {
-		named, err := p.namings(ctx, "stores-refused.md")
-		return errors.Join(err, need(named > 0, "it does not"))
-	}); err != nil {
+	if err := p.awaitStatus(ctx, "the status names the fork", "stores-refused.md"); err != nil {
 		return err
 	}
 	resume()

@@ -67,56 +67,53 @@ func (in *interruptions) begin(fault string) error {
 }
 
 // shopEndpoint returns the URL under which coordinators reach a region's payment service.
-func (r *run) shopEndpoint(ctx context.Context, region int) string {
-	if !r.HandoverSteps {
-		return r.shopURL(region)
+func (p *player) shopEndpoint(ctx context.Context, region int) string {
+	if !p.has(interruptedHandover) {
+		return p.shopURL(region)
 	}
-	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: r.shops[region].Addr})
+	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: p.shops[region].Addr})
 	proxy.ErrorLog = log.New(io.Discard, "", 0) // The caller gets 502 while the service is down.
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
-		step, fault := r.steps.next(req)
+		step, fault := p.steps.next(req)
 		if fault == "" {
 			proxy.ServeHTTP(w, req)
 			return
 		}
-		r.count(fault + " at " + step)
+		p.count(fault + " at " + step)
 		if fault == kill {
 			proxy.ServeHTTP(httptest.NewRecorder(), req)
-			r.steps.mu.Lock()
-			defer r.steps.mu.Unlock()
-			r.shops[region].Kill()
-			r.steps.failed = errors.Join(r.steps.failed, r.shops[region].Start(ctx))
+			p.steps.mu.Lock()
+			defer p.steps.mu.Unlock()
+			p.shops[region].Kill()
+			p.steps.failed = errors.Join(p.steps.failed, p.shops[region].Start(ctx))
 		}
 		panic(http.ErrAbortHandler)
 	}))
-	r.closers = append(r.closers, func() error { server.Close(); return nil })
+	p.closers = append(p.closers, func() error { server.Close(); return nil })
 	return server.URL
 }
 
 // interruptHandovers hands over with partitions, and back with kills.
-func (r *run) interruptHandovers(ctx context.Context) error {
-	owner := r.d.Regions[east].Accounts[0]
+func (p *player) interruptHandovers(ctx context.Context) error {
+	owner := p.d.Regions[east].Accounts[0]
 	for from, fault := range []string{east: partition, west: kill} {
 		to, gid := west-from, "{"+owner+"}late-"+fault
-		if err := errors.Join(r.drained(ctx), r.alterReplica(ctx, to, owner), r.lateCall(ctx, from, gid, owner, barrier.OpCancel, http.StatusOK)); err != nil {
+		if err := errors.Join(p.drained(ctx), p.alterReplica(ctx, to, owner), p.lateCall(ctx, from, gid, owner, barrier.OpCancel, http.StatusOK)); err != nil {
 			return err
 		}
-		if err := errors.Join(r.steps.begin(fault), r.moveSlots(ctx, from, to), r.steps.begin("")); err != nil {
+		if err := errors.Join(p.steps.begin(fault), p.moveSlots(ctx, from, to), p.steps.begin("")); err != nil {
 			return err
 		}
-		if err := eventually(ctx, func() error { return r.lateCall(ctx, to, gid, owner, barrier.OpTry, http.StatusConflict) }); err != nil {
+		if err := p.retry(ctx, func() error { return p.lateCall(ctx, to, gid, owner, barrier.OpTry, http.StatusConflict) }); err != nil {
 			return err
 		}
 	}
-	if err := errors.Join(r.outcomes(ctx, "at the end", r.orders, east, west), r.drained(ctx)); err != nil {
-		return err
-	}
-	return eventually(ctx, func() error { return r.tool(ctx, append([]string{"drift", "verify"}, scanAll...)...) })
+	return nil
 }
 
 // alterReplica damages a buyer's record in a region, and makes its slot's digest differ.
-func (r *run) alterReplica(ctx context.Context, region int, owner string) error {
-	db, _, err := sqldb.Open(ctx, "sqlite:"+filepath.Join(r.Dir, "payments-"+r.d.Regions[region].Name, "merchant.db"))
+func (p *player) alterReplica(ctx context.Context, region int, owner string) error {
+	db, _, err := sqldb.Open(ctx, "sqlite:"+filepath.Join(p.Dir, "payments-"+p.d.Regions[region].Name, "merchant.db"))
 	if err != nil {
 		return err
 	}
@@ -126,18 +123,18 @@ func (r *run) alterReplica(ctx context.Context, region int, owner string) error 
 }
 
 // lateCall sends a coordinator's cancel, or a client's own try, of a buyer's debit.
-func (r *run) lateCall(ctx context.Context, region int, gid, owner, op string, want int) error {
+func (p *player) lateCall(ctx context.Context, region int, gid, owner, op string, want int) error {
 	header := http.Header{}
 	if op == barrier.OpCancel {
 		var homes []barrier.Home
-		if err := r.call(ctx, r.shopURL(region)+"/lockstep/state", nil, nil, &homes); err != nil {
+		if err := p.call(ctx, p.shopURL(region)+"/lockstep/state", nil, nil, &homes); err != nil {
 			return err
 		}
 		header.Set(barrier.HeaderSlot, strconv.Itoa(slot.Of(owner)))
 		header.Set(barrier.HeaderEpoch, fmt.Sprint(homes[slot.Of(owner)].Epoch))
 	}
 	query := url.Values{"gid": {gid}, "trans_type": {"tcc"}, "branch_id": {"1"}, "op": {op}}
-	status, answer, err := r.roundTrip(ctx, r.shopURL(region)+"/buyer/pay/"+op+"?"+query.Encode(), header, map[string]any{"account": "buyer:{" + owner + "}", "amount": 1})
+	status, answer, err := p.roundTrip(ctx, p.shopURL(region)+"/buyer/pay/"+op+"?"+query.Encode(), header, map[string]any{"account": "buyer:{" + owner + "}", "amount": 1})
 	if err == nil && status != want {
 		err = fmt.Errorf("the %s of %s got %d instead of %d: %s", op, gid, status, want, answer)
 	}

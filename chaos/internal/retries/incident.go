@@ -14,6 +14,30 @@ import (
 	"github.com/lockstep-tx/lockstep/chaos/proc"
 )
 
+// This file has the schedules that run on Setup.Wallets, and so can test a team's own participant.
+// Their clients use every protocol, and their commands come from the runbooks. A schedule file cannot contain them.
+
+const (
+	walletsWorkload = "wallets"
+
+	runbookLoss         = "runbook-region-loss"
+	runbookDiskLoss     = "runbook-disk-loss"
+	interruptedHandover = "interrupted-handover"
+)
+
+// RegionLossRunbooks fails east over with a value of --at-risk, provokes conflicting decisions, and recovers it.
+func RegionLossRunbooks(atRisk string) *Schedule { return onWallets(runbookLoss, atRisk) }
+
+// DiskLossRunbooks fails east over, erases its data, and rebuilds it.
+func DiskLossRunbooks() *Schedule { return onWallets(runbookDiskLoss, "allow") }
+
+// InterruptedHandovers interrupts the payment service's handover at each step.
+func InterruptedHandovers() *Schedule { return onWallets(interruptedHandover, "") }
+
+func onWallets(kind, atRisk string) *Schedule {
+	return &Schedule{Workload: walletsWorkload, Regions: 2, Scenarios: []Fault{{Kind: kind, Region: "east", To: "west", atRisk: atRisk}}}
+}
+
 var (
 	// moveFlags keep a busy machine from failing a move's preflight or deadline.
 	moveFlags = []string{"--batch", "256", "--deadline", "1m", "--max-lag", "5m"}
@@ -22,87 +46,90 @@ var (
 	planHash = regexp.MustCompile(`--plan (\w+)`)
 )
 
-func (r *run) incident(ctx context.Context) error {
-	if err := r.outcomes(ctx, "at the start", r.newOrders(), east, west); err != nil {
+func (p *player) incident(ctx context.Context, f Fault) error {
+	if err := p.outcomes(ctx, "at the start", p.newOrders(), east, west); err != nil {
 		return err
 	}
-	if r.HandoverSteps {
-		return r.recorder.During("interrupted handovers", func() error { return r.interruptHandovers(ctx) })
+	if f.Kind == interruptedHandover {
+		return p.recorder.During("interrupted handovers", func() error { return p.interruptHandovers(ctx) })
 	}
-	if err := r.handOver(ctx); err != nil {
+	if err := p.handOver(ctx); err != nil {
 		return err
 	}
-	if err := r.drained(ctx); err != nil {
+	if err := p.drained(ctx); err != nil {
 		return err
 	}
-	return r.recorder.During("loss of east", func() error { return r.loseEast(ctx) })
+	return p.recorder.During("loss of east", func() error { return p.loseEast(ctx, f) })
 }
 
-func (r *run) loseEast(ctx context.Context) error {
-	r.d.Regions[east].Broker.Kill() // from here on, east replicates nothing
-	if err := r.outcomes(ctx, "before the failure", r.newOrders(), east); err != nil {
+func (p *player) loseEast(ctx context.Context, f Fault) error {
+	p.d.Regions[east].Broker.Kill() // from here on, east replicates nothing
+	if err := p.outcomes(ctx, "before the failure", p.newOrders(), east); err != nil {
 		return err
 	}
-	if r.DisksGone {
-		return r.loseDisks(ctx)
+	if f.Kind == runbookDiskLoss {
+		return p.loseDisks(ctx)
 	}
-	conflicts := r.newConflicts()
+	conflicts := p.newConflicts()
 	if err := conflicts.beforeFailure(ctx); err != nil {
 		return err
 	}
-	if err := r.during(ctx, "the failover", func() error { return r.regionLost(ctx) }); err != nil {
+	if err := p.during(ctx, "the failover", func() error { return p.regionLost(ctx) }); err != nil {
 		return err
 	}
 	if err := conflicts.afterFailover(ctx); err != nil {
 		return err
 	}
-	if err := r.during(ctx, "the return", func() error { return r.startEast(ctx) }); err != nil {
+	if err := p.during(ctx, "the return", func() error { return p.startEast(ctx) }); err != nil {
 		return err
 	}
-	return r.regionReturned(ctx, func() error { return conflicts.settle(ctx) })
+	if err := conflicts.settle(ctx); err != nil {
+		return err
+	}
+	return p.regionReturned(ctx)
 }
 
 // handOver moves half of east's accounts to west and back.
-func (r *run) handOver(ctx context.Context) error {
-	if r.Brief || r.DisksGone {
+func (p *player) handOver(ctx context.Context) error {
+	if p.Brief || p.has(runbookDiskLoss) {
 		return nil
 	}
-	if err := r.moveSlots(ctx, east, west); err != nil {
+	if err := p.moveSlots(ctx, east, west); err != nil {
 		return err
 	}
-	return r.moveSlots(ctx, west, east)
+	return p.moveSlots(ctx, west, east)
 }
 
-func (r *run) moveSlots(ctx context.Context, from, to int) error {
+func (p *player) moveSlots(ctx context.Context, from, to int) error {
 	slots := "0"
 	for n := 2; n < proc.Moving; n += 2 {
 		slots += fmt.Sprint(",", n)
 	}
-	args := append([]string{"region", "handover", "--from", r.d.Regions[from].Name, "--to", r.d.Regions[to].Name, "--slots", slots}, moveFlags...)
-	return r.during(ctx, "the handover to "+r.d.Regions[to].Name, func() error {
-		return eventually(ctx, func() error { return r.tool(ctx, args...) })
+	args := append([]string{"region", "handover", "--from", p.d.Regions[from].Name, "--to", p.d.Regions[to].Name, "--slots", slots}, moveFlags...)
+	return p.during(ctx, "the handover to "+p.d.Regions[to].Name, func() error {
+		return p.awaitSuccess(ctx, args...)
 	})
 }
 
-func (r *run) eastNodes() []*proc.Node {
-	region := r.d.Regions[east]
+func (p *player) eastNodes() []*proc.Node {
+	region := p.d.Regions[east]
 	nodes := []*proc.Node{region.Broker, region.Wallet, region.Coordinators[0]}
-	if r.payments() {
-		nodes = append(nodes, r.shops[east])
+	if p.hasService() {
+		nodes = append(nodes, p.shops[east])
 	}
 	return nodes
 }
 
-func (r *run) killEast() {
-	r.recorder.Step("east killed")
-	for _, node := range slices.Backward(r.eastNodes()) {
+func (p *player) killEast() {
+	p.recorder.Step("east killed")
+	for _, node := range slices.Backward(p.eastNodes()) {
 		node.Kill()
 	}
 }
 
-func (r *run) startEast(ctx context.Context) error {
-	r.recorder.Step("east restarts")
-	for _, node := range r.eastNodes() {
+func (p *player) startEast(ctx context.Context) error {
+	p.recorder.Step("east restarts")
+	for _, node := range p.eastNodes() {
 		if err := node.Start(ctx); err != nil {
 			return err
 		}
@@ -110,94 +137,85 @@ func (r *run) startEast(ctx context.Context) error {
 	return nil
 }
 
-func (r *run) regionLost(ctx context.Context) error {
-	time.Sleep(time.Duration(20+r.Seed%100) * time.Millisecond) // the new orders are in flight by then
-	r.killEast()
-	b := r.openRunbook("region-lost", "What to do")
+func (p *player) regionLost(ctx context.Context) error {
+	time.Sleep(time.Duration(20+p.Seed%100) * time.Millisecond) // the new orders are in flight by then
+	p.killEast()
+	b := p.openRunbook("region-lost", "What to do")
 	b.until(ctx, "region watch", "next: lockstep region failover")
-	if hash := planHash.FindStringSubmatch(b.once(ctx, "region failover", 0)); hash != nil {
+	if hash := planHash.FindStringSubmatch(b.once(ctx, "region failover")); hash != nil {
 		b.values["HASH"] = hash[1:]
 	}
-	b.once(ctx, "region failover", 0)
+	b.once(ctx, "region failover")
 	b.until(ctx, "region status", "the at-risk policy of")
-	b.do(func() error { return r.toolPasses(ctx, "region", "verify") })
+	b.do(func() error { return p.awaitSuccess(ctx, "region", "verify") })
 	// This scan reports the unreplicated commits. The recovery must close those findings.
-	b.do(func() error { return r.toolPasses(ctx, "drift", "run", "--without", "east", "--reason", "the outage") })
+	b.do(func() error {
+		return p.awaitSuccess(ctx, "drift", "run", "--without", "east", "--reason", "the outage")
+	})
 	return b.end()
 }
 
-// regionReturned calls settle and recovers east. No finding is accepted.
-func (r *run) regionReturned(ctx context.Context, settle func() error) error {
-	b := r.openRunbook("region-returned", "What to do")
-	drain := func(stage string) {
-		b.do(func() error { return r.outcomes(ctx, stage, r.orders, east, west) })
-		b.do(func() error { return r.drained(ctx) })
-	}
-	b.do(settle)
-	for _, o := range r.orders {
+// regionReturned recovers east. No finding is accepted.
+func (p *player) regionReturned(ctx context.Context) error {
+	b := p.openRunbook("region-returned", "What to do")
+	for _, o := range p.orders {
 		o.scripted = false
 	}
-	drain("after the recovery")
+	b.do(func() error { return p.outcomes(ctx, "after the recovery", p.orders, east, west) })
+	b.do(func() error { return p.drained(ctx) })
 	b.step("region recover", func(args []string) error {
-		return r.during(ctx, "the failback", func() error {
-			_, err := r.lockstep(ctx, 0, append(args, moveFlags...)...)
+		return p.during(ctx, "the failback", func() error {
+			_, err := p.requireExit(ctx, 0, append(args, moveFlags...)...)
 			return err
 		})
 	})
-	drain("at the end")
-	b.do(func() error { return r.toolPasses(ctx, "region", "verify") })
-	b.do(func() error { return r.toolPasses(ctx, append([]string{"drift", "verify"}, scanAll...)...) })
 	return b.end()
 }
 
-func (r *run) toolPasses(ctx context.Context, args ...string) error {
-	return eventually(ctx, func() error { return r.tool(ctx, args...) })
-}
-
 // loseDisks fails an idle east and rebuilds it. One client does not retry until a drift scan has found half of its payment.
-func (r *run) loseDisks(ctx context.Context) error {
-	orphan := r.newOrder(execute, r.d.Reserved.Spender, r.d.Reserved.Suspense, 500)
+func (p *player) loseDisks(ctx context.Context) error {
+	orphan := p.newOrder(execute, p.d.Reserved.Spender, p.d.Reserved.Suspense, 500)
 	orphan.scripted = true
-	if err := errors.Join(r.expect(ctx, "before the failure", orphan, east, orphan.send, history.Committed), r.finished(ctx)); err != nil {
+	if err := errors.Join(p.expect(ctx, "before the failure", orphan, east, orphan.send, history.Committed), p.awaitFinished(ctx)); err != nil {
 		return err
 	}
-	r.killEast()
-	if err := r.during(ctx, "the failover", func() error { return r.regionLost(ctx) }); err != nil {
+	p.killEast()
+	if err := p.during(ctx, "the failover", func() error { return p.regionLost(ctx) }); err != nil {
 		return err
 	}
-	b := r.openRunbook("region-returned", "When its disks are gone")
-	b.do(func() error { return r.rebuildEast(ctx) })
+	b := p.openRunbook("region-returned", "When its disks are gone")
+	b.do(func() error { return p.rebuildEast(ctx) })
 	b.step("region recover", func(args []string) error {
-		out, err := r.lockstep(ctx, 1, args...)
+		out, err := p.requireExit(ctx, 1, args...)
 		if err == nil && (!strings.Contains(out, "LOST WINDOW") || !strings.Contains(out, orphan.Key)) {
 			err = fmt.Errorf("the recovery does not name the lost window and %s:\n%s", orphan.Key, out)
 		}
 		return err
 	})
-	b.do(func() error { return r.expect(ctx, "after the rebuild", orphan, west, orphan.send, history.Committed) })
+	b.do(func() error { return p.expect(ctx, "after the rebuild", orphan, west, orphan.send, history.Committed) })
 	if err := b.end(); err != nil {
 		return err
 	}
-	return r.regionReturned(ctx, func() error { return nil })
+	return p.regionReturned(ctx)
 }
 
-func (r *run) rebuildEast(ctx context.Context) error {
-	region := r.d.Regions[east]
-	paths, err := r.d.Disk(region)
+func (p *player) rebuildEast(ctx context.Context) error {
+	region := p.d.Regions[east]
+	paths, err := p.d.Disk(region)
 	for _, path := range paths {
 		err = errors.Join(err, os.RemoveAll(path))
 	}
-	if err := errors.Join(err, r.startEast(ctx)); err != nil {
+	if err := errors.Join(err, p.startEast(ctx)); err != nil {
 		return err
 	}
-	return eventually(ctx, func() error {
+	return p.retry(ctx, func() error {
 		var slots []struct{ Here bool }
-		if err := r.call(ctx, region.Tap.URL()+"/lockstep/state", nil, nil, &slots); err != nil {
+		if err := p.call(ctx, region.Tap.URL()+"/lockstep/state", nil, nil, &slots); err != nil {
 			return err
 		}
 		if slices.Contains(slots, struct{ Here bool }{true}) {
 			return errors.New("east's wallet has not learned that it holds replicas")
 		}
-		return r.d.OpenAccounts(ctx, region)
+		return p.d.OpenAccounts(ctx, region)
 	})
 }

@@ -8,8 +8,6 @@ import (
 	"sync"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/lockstep-tx/lockstep/chaos/history"
 	"github.com/lockstep-tx/lockstep/chaos/internal/bench"
 	"github.com/lockstep-tx/lockstep/chaos/proc"
@@ -31,6 +29,12 @@ func countOf(kind protocol) string { return kind.name + "s" }
 
 // route names the count of payments between accounts that started in two regions.
 func route(from, to string) string { return "paid from " + from + " to " + to }
+
+func (p *player) count(name string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.counts[name]++
+}
 
 func (p *player) counted(name string) int64 {
 	p.mu.Lock()
@@ -66,22 +70,22 @@ func (p *player) everyRoutePays(ctx context.Context) error {
 
 // startClients gives each pair of regions its own clients, so a fault that blocks some of them leaves the others paying.
 func (p *player) startClients(ctx context.Context) (stop func()) {
-	if p.rate > 0 {
-		return startAll(ctx, []func(context.Context){func(ctx context.Context) { p.offer(ctx, p.rate, MostInFlight) }})
+	if p.Rate > 0 {
+		return startAll(ctx, []func(context.Context){func(ctx context.Context) { p.offer(ctx, p.Rate, MostInFlight) }})
 	}
 	var each []func(context.Context)
 	all := p.d.All()
 	perRoute := 12 / (len(all) * len(all))
-	if p.survives { // More would saturate two cores, and the rejoin would take minutes.
+	if p.Survives() { // More would saturate two cores, and the rejoin would take minutes.
 		perRoute = 1
 	}
 	for n := range len(all) * len(all) * perRoute {
 		random := rand.New(rand.NewPCG(p.Seed, uint64(n)))
 		each = append(each, func(ctx context.Context) { p.client(ctx, random, all[n%len(all)], all[n/len(all)%len(all)]) })
 	}
-	if p.survives {
+	if p.Survives() {
 		each = append(each, p.openBuyers)
-	} else if p.allRequests {
+	} else if p.AllRequests {
 		each = append(each, p.slowClients()...)
 	} else {
 		each = append(each, p.depositAndWithdraw)
@@ -95,13 +99,13 @@ func (p *player) depositAndWithdraw(ctx context.Context) {
 	random, buyers := rand.New(rand.NewPCG(p.Seed, 0)), p.accounts()
 	for n := 0; ; n++ {
 		buyer := buyers[random.IntN(len(buyers))]
-		o := p.addOrder([]protocol{deposit, withdrawal}[n%2], buyer, buyer, 1+random.Int64N(299))
+		o := p.newOrder([]protocol{deposit, withdrawal}[n%2], buyer, buyer, 1+random.Int64N(299))
 		for isAnswered := false; !isAnswered; {
 			if bench.Sleep(ctx, tick) != nil {
 				return
 			}
 			p.sending.RLock()
-			_, err := p.attempt(ctx, p.stage, o, p.nextRegion(o), o.send)
+			_, err := p.attempt(ctx, p.outcome.Fault.Kind, o, p.nextRegion(o), o.send)
 			p.sending.RUnlock()
 			isAnswered = err == nil
 		}
@@ -132,7 +136,7 @@ func (p *player) sendOnce(ctx context.Context, o *order) history.Value {
 	defer p.sending.RUnlock()
 	p.inFlight.Add(1)
 	defer p.inFlight.Add(-1)
-	value, err := p.attempt(ctx, p.stage, o, p.nextRegion(o), o.send)
+	value, err := p.attempt(ctx, p.outcome.Fault.Kind, o, p.nextRegion(o), o.send)
 	if o.amount != slowAmount {
 		p.count(Attempts)
 		if err != nil {
@@ -170,7 +174,7 @@ func (p *player) client(ctx context.Context, random *rand.Rand, from, to *proc.R
 		if value == history.None {
 			return
 		}
-		if value != history.Committed || o.name != refund.name || !p.allRequests { // A reversal may follow a refund.
+		if value != history.Committed || o.name != refund.name || !p.AllRequests { // A reversal may follow a refund.
 			refundable = nil
 		}
 		if value == history.Committed {
@@ -185,18 +189,16 @@ func (p *player) client(ctx context.Context, random *rand.Rand, from, to *proc.R
 }
 
 // nextOrder returns a payment, a partial refund, or a payment that exceeds the buyer's balance.
-// With allRequests it also returns the kinds in requests.go.
+// With AllRequests it also returns the kinds in requests.go.
 func (p *player) nextOrder(random *rand.Rand, from, to *proc.Region, refundable *order) *order {
-	p.mu.Lock()
-	defer p.mu.Unlock()
 	kind, amount, choices := payment, 1+random.Int64N(299), 12
-	if p.allRequests {
+	if p.AllRequests {
 		choices = 21
 	}
 	switch choice := random.IntN(choices); {
 	case choice < 3 && refundable != nil && refundable.returned == 0:
 		return p.newReturn(refund, refundable, (refundable.amount+1)/2)
-	case choice == 3 && p.survives:
+	case choice == 3 && p.Survives():
 		amount += unaffordable
 	case choice == 3:
 		amount += proc.Deposit
@@ -227,22 +229,8 @@ func (p *player) unansweredSince(before int64) func() (int64, error) {
 
 // finalAnswers repeats each order until every region has given its outcome.
 func (p *player) finalAnswers(ctx context.Context, orders []*order) error {
-	group, ctx := errgroup.WithContext(ctx)
-	group.SetLimit(clients)
-	for _, o := range orders {
-		if p.rate > 0 && slices.ContainsFunc(o.Answers, isCommit) { // Repeating an open load would take as long as sending it.
-			continue
-		}
-		group.Go(func() error {
-			return p.await(ctx, "every request gets an outcome in every region", func() error {
-				for region := range p.shops {
-					if _, err := p.attempt(ctx, "after "+p.outcome.Fault.Kind, o, region, o.send); err != nil {
-						return fmt.Errorf("%s in %s: %w", o.Key, regionNames[region], err)
-					}
-				}
-				return nil
-			})
-		})
+	if p.Rate > 0 { // Repeating an open load would take as long as sending it.
+		orders = slices.DeleteFunc(slices.Clone(orders), func(o *order) bool { return slices.ContainsFunc(o.Answers, isCommit) })
 	}
-	return group.Wait()
+	return p.outcomes(ctx, "after "+p.outcome.Fault.Kind, orders, []int{east, west, north}[:p.Regions]...)
 }

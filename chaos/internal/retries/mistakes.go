@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
-	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -49,7 +48,7 @@ func (p *player) duplicateCoordinator(ctx context.Context, f Fault, region *proc
 		return err
 	}
 	name := fmt.Sprint("duplicate-", f.Region, "-", len(p.closers))
-	duplicate := proc.NewNode(addrs[0], "", process.Spec{Name: name, Dir: p.Dir, Path: p.d.Program("lockstep"), Env: p.setup.Env, Args: []string{
+	duplicate := proc.NewNode(addrs[0], "", process.Spec{Name: name, Dir: p.Dir, Path: p.d.Program("lockstep"), Env: p.Env, Args: []string{
 		"serve", "--embedded", "--data-dir", filepath.Join(p.Dir, name), "--region", f.Region, "--regions-file", region.File,
 		"--grpc-addr", addrs[0], "--admin-addr", addrs[1], "--http-addr", addrs[2]}})
 	p.closers = append(p.closers, duplicate.Close)
@@ -104,7 +103,6 @@ func (p *player) makeReadOnly(ctx context.Context, f Fault, region *proc.Region)
 		return err
 	}
 	return p.hold(ctx, f, "mentions of a read-only database in region status", func() (int64, error) {
-		out, err := p.operate(ctx, nil, "region", "status")
-		return int64(strings.Count(out, "read-only")), err
+		return p.namings(ctx, "read-only")
 	}, func() error { return set("off") })
 }

@@ -2,7 +2,6 @@ package retries
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"regexp"
@@ -19,16 +18,9 @@ var progress = map[string]*regexp.Regexp{handover: regexp.MustCompile(`^  \S`), 
 
 // slots returns the number of slots that a region owns.
 func (p *player) slots(ctx context.Context, name string) (n int, _ error) {
-	out, err := p.operate(ctx, nil, "region", "status", "-o", "json")
-	if err != nil {
+	var regions []regionStatus
+	if err := p.decode(ctx, &regions, "region", "status"); err != nil {
 		return 0, err
-	}
-	var regions []struct {
-		Region string
-		Slots  map[string]int
-	}
-	if err := json.NewDecoder(strings.NewReader(out)).Decode(&regions); err != nil {
-		return 0, fmt.Errorf("region status: %w", err)
 	}
 	for _, region := range regions {
 		for _, count := range region.Slots {
@@ -62,7 +54,7 @@ func (p *player) move(ctx context.Context, f Fault, want int, args ...string) er
 				p.effect("%s had printed %q", name, strings.TrimSpace(line))
 				faults.Go(func() error { return p.injectAll(ctx, f.During) })
 			}
-		}, args...)
+		}, p.withContext(args)...)
 		faultErr = faults.Wait()
 		return err
 	}
@@ -249,5 +241,9 @@ func (p *player) restartRegion(ctx context.Context, region *proc.Region, stateme
 }
 
 func (p *player) recoverRegion(ctx context.Context, f Fault, flags ...string) error {
-	return p.move(ctx, f, p.initialSlots(f.Region), slices.Concat([]string{"region", "recover", f.Region, "--reason", "chaos"}, flags, moveFlags)...)
+	return p.move(ctx, f, p.initialSlots(f.Region), recoveryOf(f.Region, flags...)...)
+}
+
+func recoveryOf(region string, flags ...string) []string {
+	return slices.Concat([]string{"region", "recover", region, "--reason", "chaos"}, flags, moveFlags)
 }

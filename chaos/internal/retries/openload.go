@@ -108,7 +108,7 @@ func (p *player) offer(ctx context.Context, rate, mostInFlight int) {
 func (p *player) sendToBalancer(ctx context.Context, o *order) history.Value {
 	for first := time.Now(); ; {
 		regions := p.backends()
-		value, err := p.attempt(ctx, p.stage, o, regions[(int(o.amount)+len(o.Answers))%len(regions)], o.send)
+		value, err := p.attempt(ctx, p.outcome.Fault.Kind, o, regions[(int(o.amount)+len(o.Answers))%len(regions)], o.send)
 		p.measure(ctx, o)
 		if p.meter.addAttempt(first, value) && time.Since(first) > longWait {
 			p.say("%s to %s has waited %.1f s since %s: %+v", o.Key, o.to, time.Since(first).Seconds(), first.UTC().Format("15:04:05.0"), o.Answers)

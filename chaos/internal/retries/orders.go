@@ -18,11 +18,14 @@ import (
 	"github.com/lockstep-tx/lockstep/chaos/proc"
 )
 
-// clients is the number of concurrent requests.
-const clients = 16
+const (
+	// clients is the number of concurrent requests.
+	clients     = 16
+	answerLimit = 3 * time.Second
+)
 
 // sender makes one attempt in one region. It returns an outcome or an error.
-type sender func(r *run, ctx context.Context, o *order, region int) (history.Value, error)
+type sender func(p *player, ctx context.Context, o *order, region int) (history.Value, error)
 
 // order is one request. Only one goroutine uses it at a time.
 type order struct {
@@ -35,7 +38,6 @@ type order struct {
 	scripted bool
 	// The remaining fields belong to the payment service.
 	paymentID string
-	refunded  bool
 	// returned is the part of a payment for which its client has asked back.
 	returned int64
 	// hasReversal means that the client has asked to reverse this payment, after its commit.
@@ -48,52 +50,54 @@ type order struct {
 
 func isCommit(a check.Answer) bool { return a.Value == history.Committed }
 
-func (r *run) newOrder(p protocol, from, to string, amount int64) *order {
-	o := &order{protocol: p, from: from, to: to, amount: amount}
-	o.Key, o.Effects = fmt.Sprintf("{%s}%s-%d", from, p.name, len(r.orders)), p.effects(o)
-	r.orders = append(r.orders, o)
+func (p *player) newOrder(kind protocol, from, to string, amount int64) *order {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	o := &order{protocol: kind, from: from, to: to, amount: amount}
+	o.Key, o.Effects = fmt.Sprintf("{%s}%s-%d", from, kind.name, len(p.orders)), kind.effects(o)
+	p.orders = append(p.orders, o)
 	return o
 }
 
 // newOrders makes an order for each protocol, durability, payer's region and payee's region, and some that nobody can pay.
-func (r *run) newOrders() []*order {
-	first := len(r.orders)
-	random := rand.New(rand.NewPCG(r.Seed, uint64(first)))
-	add := func(p protocol, payer, payee int, amount int64) *order {
-		pick := random.Perm(len(r.d.Regions[east].Accounts))
-		return r.newOrder(p, r.d.Regions[payer].Accounts[pick[0]], r.d.Regions[payee].Accounts[pick[1]], amount)
+func (p *player) newOrders() []*order {
+	first := len(p.orders)
+	random := rand.New(rand.NewPCG(p.Seed, uint64(first)))
+	add := func(kind protocol, payer, payee int, amount int64) *order {
+		pick := random.Perm(len(p.d.Regions[east].Accounts))
+		return p.newOrder(kind, p.d.Regions[payer].Accounts[pick[0]], p.d.Regions[payee].Accounts[pick[1]], amount)
 	}
-	r.newRefunds()
-	for _, p := range r.protocols() {
-		if r.Brief {
-			add(p, east, random.IntN(2), 1+random.Int64N(99)).global = p.canBeGlobal && random.IntN(2) == 0
+	p.newRefunds()
+	for _, kind := range p.protocols() {
+		if p.Brief {
+			add(kind, east, random.IntN(2), 1+random.Int64N(99)).global = kind.canBeGlobal && random.IntN(2) == 0
 			continue
 		}
-		for payer := range r.d.Regions {
-			for payee := range r.d.Regions {
-				add(p, payer, payee, 1+random.Int64N(99))
-				if p.canBeGlobal {
-					add(p, payer, payee, 1+random.Int64N(99)).global = true
+		for payer := range p.d.Regions {
+			for payee := range p.d.Regions {
+				add(kind, payer, payee, 1+random.Int64N(99))
+				if kind.canBeGlobal {
+					add(kind, payer, payee, 1+random.Int64N(99)).global = true
 				}
 			}
 		}
-		add(p, east, west, 1000*proc.Deposit)
+		add(kind, east, west, 1000*proc.Deposit)
 	}
-	return slices.Clone(r.orders[first:])
+	return slices.Clone(p.orders[first:])
 }
 
 // attempt sends an order once and records the answer.
-func (r *run) attempt(ctx context.Context, stage string, o *order, region int, send sender) (history.Value, error) {
+func (p *player) attempt(ctx context.Context, stage string, o *order, region int, send sender) (history.Value, error) {
 	ctx, cancel := context.WithTimeout(ctx, answerLimit)
 	defer cancel()
-	answer := check.Answer{Stage: stage, Region: r.d.All()[region].Name, Sent: time.Now()}
-	answer.FromHome, answer.ToHome = r.homes(o)
-	value, err := send(r, ctx, o, region)
+	answer := check.Answer{Stage: stage, Region: p.d.All()[region].Name, Sent: time.Now()}
+	answer.FromHome, answer.ToHome = p.homes(o)
+	value, err := send(p, ctx, o, region)
 	answer.Took, answer.Value, answer.Rejected = time.Since(answer.Sent), value, errors.Is(err, checkout.ErrRejected)
 	if err == nil {
-		r.count(o.name + " " + string(value))
+		p.count(o.name + " " + string(value))
 	} else if answer.Error = err.Error(); inDoubt(err) {
-		r.count("in doubt")
+		p.count("in doubt")
 	}
 	o.Answers = append(o.Answers, answer)
 	return value, err
@@ -102,7 +106,7 @@ func (r *run) attempt(ctx context.Context, stage string, o *order, region int, s
 func inDoubt(err error) bool { return err != nil && strings.Contains(err.Error(), "in doubt") }
 
 // repeat sends each order to one region and at once to the other, as a client does whose answer was lost.
-func (r *run) repeat(ctx context.Context, stage string, orders []*order) {
+func (p *player) repeat(ctx context.Context, stage string, orders []*order) {
 	var all sync.WaitGroup
 	room := make(chan struct{}, clients)
 	for i, o := range slices.Backward(orders) {
@@ -113,14 +117,14 @@ func (r *run) repeat(ctx context.Context, stage string, orders []*order) {
 		all.Go(func() {
 			defer func() { <-room }()
 			region := (i + i/2 + len(o.Answers)/2) % 2
-			_, first := r.attempt(ctx, stage, o, region, o.send)
-			r.measure(ctx, o)
-			_, second := r.attempt(ctx, stage, o, 1-region, o.send)
-			r.measure(ctx, o)
-			r.countWatched(first != nil)
-			r.countWatched(second != nil)
+			_, first := p.attempt(ctx, stage, o, region, o.send)
+			p.measure(ctx, o)
+			_, second := p.attempt(ctx, stage, o, 1-region, o.send)
+			p.measure(ctx, o)
+			p.countWatched(first != nil)
+			p.countWatched(second != nil)
 			if first != nil && second == nil {
-				r.count("retries in the other region")
+				p.count("retries in the other region")
 			}
 		})
 	}
@@ -128,19 +132,19 @@ func (r *run) repeat(ctx context.Context, stage string, orders []*order) {
 }
 
 // during runs an operation while clients send new orders and repeat all earlier ones. They repeat them once more afterwards.
-func (r *run) during(ctx context.Context, name string, operation func() error) error {
-	r.Say("%s, with retries of %d requests", name, len(r.orders))
+func (p *player) during(ctx context.Context, name string, operation func() error) error {
+	p.say("%s, with retries of %d requests", name, len(p.orders))
 	done := make(chan error, 1)
 	go func() { done <- operation() }()
 	for pass := 0; ; pass++ {
 		if pass < 2 {
-			r.newOrders()
+			p.newOrders()
 		}
-		r.repeat(ctx, "during "+name, r.orders)
+		p.repeat(ctx, "during "+name, p.orders)
 		select {
 		case err := <-done:
 			if err == nil {
-				r.repeat(ctx, "after "+name, r.orders)
+				p.repeat(ctx, "after "+name, p.orders)
 			}
 			return err
 		case <-time.After(time.Duration(pass) * 300 * time.Millisecond):
@@ -149,13 +153,13 @@ func (r *run) during(ctx context.Context, name string, operation func() error) e
 }
 
 // outcomes repeats each order until each of regions has given its outcome.
-func (r *run) outcomes(ctx context.Context, stage string, orders []*order, regions ...int) error {
+func (p *player) outcomes(ctx context.Context, stage string, orders []*order, regions ...int) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(clients)
 	for _, o := range orders {
 		g.Go(func() error {
 			for _, region := range regions {
-				if err := r.expect(ctx, stage, o, region, o.send, history.None); err != nil {
+				if _, err := p.awaitOutcome(ctx, stage, o, region, o.send); err != nil {
 					return err
 				}
 			}
@@ -165,18 +169,22 @@ func (r *run) outcomes(ctx context.Context, stage string, orders []*order, regio
 	return g.Wait()
 }
 
-// expect repeats an order until it has an outcome. Unless want is None, the outcome must be want.
-func (r *run) expect(ctx context.Context, stage string, o *order, region int, send sender, want history.Value) error {
-	var got history.Value
-	err := eventually(ctx, func() (err error) {
-		got, err = r.attempt(ctx, stage, o, region, send)
-		return err
+// awaitOutcome repeats an order in one region until it has an outcome.
+func (p *player) awaitOutcome(ctx context.Context, stage string, o *order, region int, send sender) (value history.Value, _ error) {
+	err := p.await(ctx, "every request gets an outcome", func() (err error) {
+		if value, err = p.attempt(ctx, stage, o, region, send); err != nil {
+			return fmt.Errorf("%s in %s (%s): %w", o.Key, regionNames[region], stage, err)
+		}
+		return nil
 	})
-	if err == nil && want != history.None && got != want {
-		err = fmt.Errorf("it is %s, want %s", got, want)
+	return value, err
+}
+
+// expect is awaitOutcome for an order that has only one right outcome.
+func (p *player) expect(ctx context.Context, stage string, o *order, region int, send sender, want history.Value) error {
+	got, err := p.awaitOutcome(ctx, stage, o, region, send)
+	if err == nil && got != want {
+		return &Violation{rightAnswers, fmt.Errorf("%s is %s in %s (%s), want %s", o.Key, got, regionNames[region], stage, want)}
 	}
-	if err != nil {
-		return fmt.Errorf("%s in %s (%s): %w", o.Key, r.d.All()[region].Name, stage, err)
-	}
-	return nil
+	return err
 }

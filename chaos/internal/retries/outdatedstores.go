@@ -2,7 +2,6 @@ package retries
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
@@ -27,10 +26,7 @@ func (p *player) outdateStores(ctx context.Context, f Fault) error {
 	if err := errors.Join(coordinator.Terminate(ctx), os.RemoveAll(data), os.Rename(snapshot, data), coordinator.Launch()); err != nil {
 		return fmt.Errorf("start %s on the snapshot: %w", coordinator.Name, err)
 	}
-	if err := p.await(ctx, "the status names the outdated etcd", func() error {
-		out, err := p.operate(ctx, nil, "region", "status")
-		return errors.Join(err, need(strings.Contains(out, "older than what the region has acknowledged"), "it prints:\n%s", out))
-	}); err != nil {
+	if err := p.awaitStatus(ctx, "the status names the outdated etcd", "older than what the region has acknowledged"); err != nil {
 		return err
 	}
 	before := p.counted(Unanswered)
@@ -41,7 +37,7 @@ func (p *player) outdateStores(ctx context.Context, f Fault) error {
 
 // recoverStores runs the recovery once. If it stops, it aborts the transactions in doubt: the journal shows that none was committed.
 func (p *player) recoverStores(ctx context.Context, region string) error {
-	out, stopped := p.operate(ctx, nil, append([]string{"region", "recover", region, "--disks-lost", "--confirm-region", region, "--reason", "chaos"}, moveFlags...)...)
+	out, stopped := p.output(ctx, recoveryOf(region, "--disks-lost", "--confirm-region", region)...)
 	if stopped == nil || !strings.Contains(out, "transactions are in doubt") {
 		return stopped
 	}
@@ -55,8 +51,8 @@ func (p *player) recoverStores(ctx context.Context, region string) error {
 // abortDoubts aborts a region's transactions in doubt, and returns their number.
 func (p *player) abortDoubts(ctx context.Context, region string) (int, error) {
 	var doubts struct{ Transactions []struct{ Gid string } }
-	out, err := p.operate(ctx, nil, "tx", "list", "--in-doubt", "--region", region, "-o", "json")
-	if err = errors.Join(err, json.NewDecoder(strings.NewReader(out)).Decode(&doubts)); err != nil {
+	err := p.decode(ctx, &doubts, "tx", "list", "--in-doubt", "--region", region)
+	if err != nil {
 		return 0, err
 	}
 	for _, tx := range doubts.Transactions {

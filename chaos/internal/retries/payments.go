@@ -18,64 +18,62 @@ import (
 
 // In the payment service, each wallet's id names a buyer, a merchant and that merchant's article.
 var (
-	payment = protocol{"payment", false, (*run).payOrder, func(o *order) map[string]int64 {
+	payment = protocol{"payment", false, (*player).payOrder, func(o *order) map[string]int64 {
 		effects := o.asPayment().Effects()
 		effects[booked+o.to], effects[announced+o.to] = o.amount, o.amount
 		return effects
 	}}
-	refund = protocol{"refund", false, (*run).refundOrder, func(o *order) map[string]int64 {
+	refund = protocol{"refund", false, (*player).refundOrder, func(o *order) map[string]int64 {
 		return map[string]int64{"buyer " + o.from: o.amount, "merchant " + o.to: -o.amount, booked + o.to: -o.amount, announced + o.to: -o.amount}
 	}}
-	deposit = protocol{"deposit", false, (*run).depositOrder, func(o *order) map[string]int64 {
+	deposit = protocol{"deposit", false, (*player).depositOrder, func(o *order) map[string]int64 {
 		return map[string]int64{"buyer " + o.from: o.amount}
 	}}
 )
 
 // protocols returns the protocols of new orders.
-func (o Options) protocols() []protocol {
-	if !o.payments() {
+func (s Schedule) protocols() []protocol {
+	if !s.hasService() {
 		return transactionProtocols
 	}
 	return append(slices.Clone(transactionProtocols), payment)
 }
 
-func (o Options) payments() bool { return o.HandoverSteps || !o.Brief && !o.DisksGone }
+func (p *player) shopURL(region int) string { return "http://" + p.shops[region].Addr }
 
-func (r *run) shopURL(region int) string { return "http://" + r.shops[region].Addr }
-
-func (r *run) startShops(ctx context.Context) error {
-	r.shops = make([]*proc.Node, len(r.d.Regions))
-	addrs, err := process.FreeAddrs(2 * len(r.shops))
-	keyFile := filepath.Join(r.Dir, "signing.pem")
+func (p *player) startShops(ctx context.Context) error {
+	p.shops = make([]*proc.Node, len(p.d.Regions))
+	addrs, err := process.FreeAddrs(2 * len(p.shops))
+	keyFile := filepath.Join(p.Dir, "signing.pem")
 	if err := errors.Join(err, writeSigningKey(keyFile)); err != nil {
 		return err
 	}
-	gateways := addrs[len(r.shops):]
-	for i, region := range r.d.Regions {
+	gateways := addrs[len(p.shops):]
+	for i, region := range p.d.Regions {
 		name := "payments-" + region.Name
-		if err := os.Mkdir(filepath.Join(r.Dir, name), 0o700); err != nil {
+		if err := os.Mkdir(filepath.Join(p.Dir, name), 0o700); err != nil {
 			return err
 		}
-		r.shops[i] = proc.NewNode(addrs[i], "http://"+addrs[i]+"/healthz", process.Spec{Name: name, Dir: r.Dir, Path: r.d.Program("lockstep-participants"),
+		p.shops[i] = proc.NewNode(addrs[i], "http://"+addrs[i]+"/healthz", process.Spec{Name: name, Dir: p.Dir, Path: p.d.Program("lockstep-participants"),
 			Args: []string{"payments", "--listen", addrs[i], "--gateway-listen", gateways[i], "--signing-key", keyFile,
-				"--db", "sqlite:" + filepath.Join(r.Dir, name), "--coordinator", region.GRPC[0]}})
-		r.closers = append(r.closers, r.shops[i].Close)
-		if err := r.shops[i].Start(ctx); err != nil {
+				"--db", "sqlite:" + filepath.Join(p.Dir, name), "--coordinator", region.GRPC[0]}})
+		p.closers = append(p.closers, p.shops[i].Close)
+		if err := p.shops[i].Start(ctx); err != nil {
 			return err
 		}
 	}
-	if err := r.tool(ctx, "participant", "set", "payments", "--placement", "replicated", "--account-field", "account",
-		"--endpoint", "east="+r.shopEndpoint(ctx, east)+",west="+r.shopEndpoint(ctx, west)); err != nil {
+	if err := p.command(ctx, "participant", "set", "payments", "--placement", "replicated", "--account-field", "account",
+		"--endpoint", "east="+p.shopEndpoint(ctx, east)+",west="+p.shopEndpoint(ctx, west)); err != nil {
 		return err
 	}
-	if err := r.tool(ctx, "participant", "set", "gateway", "--placement", "replicated", "--account-field", "account",
+	if err := p.command(ctx, "participant", "set", "gateway", "--placement", "replicated", "--account-field", "account",
 		"--endpoint", "east=http://"+gateways[east]+",west=http://"+gateways[west]); err != nil {
 		return err
 	}
-	if err := r.openShops(ctx); err != nil {
+	if err := p.openShops(ctx); err != nil {
 		return err
 	}
-	return r.drained(ctx)
+	return p.drained(ctx)
 }
 
 func accountsOf(id string) []checkout.Account {
@@ -83,14 +81,14 @@ func accountsOf(id string) []checkout.Account {
 }
 
 // openShops subscribes to the messages and opens the accounts.
-func (r *run) openShops(ctx context.Context) error {
-	if err := r.subscribe(ctx); err != nil {
+func (p *player) openShops(ctx context.Context) error {
+	if err := p.subscribe(ctx); err != nil {
 		return err
 	}
-	for i, region := range r.d.All() {
+	for i, region := range p.d.All() {
 		for _, id := range region.Accounts {
 			for _, account := range accountsOf(id) {
-				if err := eventually(ctx, func() error { return r.call(ctx, r.shopURL(i)+"/accounts", nil, account, nil) }); err != nil {
+				if err := p.retry(ctx, func() error { return p.call(ctx, p.shopURL(i)+"/accounts", nil, account, nil) }); err != nil {
 					return err
 				}
 			}
@@ -100,11 +98,10 @@ func (r *run) openShops(ctx context.Context) error {
 }
 
 // newRefunds makes a partial refund of each paid order that has none yet.
-func (r *run) newRefunds() {
-	for _, paid := range r.orders {
-		if paid.name == payment.name && paid.paymentID != "" && !paid.refunded {
-			paid.refunded = true
-			r.newOrder(refund, paid.from, paid.to, (paid.amount+1)/2).paymentID = paid.paymentID
+func (p *player) newRefunds() {
+	for _, paid := range p.orders {
+		if paid.name == payment.name && paid.paymentID != "" && paid.returned == 0 {
+			p.newReturn(refund, paid, (paid.amount+1)/2)
 		}
 	}
 }
@@ -116,20 +113,20 @@ func (o *order) asPayment() checkout.Order {
 	return checkout.Order{Merchant: o.to, Number: o.number(), Buyer: o.from, Article: o.to, Amount: o.amount}
 }
 
-func (r *run) payOrder(ctx context.Context, o *order, region int) (history.Value, error) {
-	return r.postToShop(ctx, o, r.shopURL(region)+"/v1/payments", o.asPayment())
+func (p *player) payOrder(ctx context.Context, o *order, region int) (history.Value, error) {
+	return p.postToShop(ctx, o, p.shopURL(region)+"/v1/payments", o.asPayment())
 }
 
-func (r *run) refundOrder(ctx context.Context, o *order, region int) (history.Value, error) {
-	return r.postToShop(ctx, o, r.shopURL(region)+"/v1/payments/"+o.paymentID+"/refunds", map[string]any{"refund_no": o.number(), "amount": o.amount})
+func (p *player) refundOrder(ctx context.Context, o *order, region int) (history.Value, error) {
+	return p.postToShop(ctx, o, p.shopURL(region)+"/v1/payments/"+o.paymentID+"/refunds", map[string]any{"refund_no": o.number(), "amount": o.amount})
 }
 
-func (r *run) depositOrder(ctx context.Context, o *order, region int) (history.Value, error) {
-	return r.postToShop(ctx, o, r.shopURL(region)+"/accounts/deposits", map[string]any{"kind": "buyer", "id": o.from, "deposit_no": o.number(), "amount": o.amount})
+func (p *player) depositOrder(ctx context.Context, o *order, region int) (history.Value, error) {
+	return p.postToShop(ctx, o, p.shopURL(region)+"/accounts/deposits", map[string]any{"kind": "buyer", "id": o.from, "deposit_no": o.number(), "amount": o.amount})
 }
 
-func (r *run) postToShop(ctx context.Context, o *order, url string, body any) (history.Value, error) {
-	response, err := r.http.Call(ctx, url, http.Header{"Idempotency-Key": {o.number()}, "Prefer": {"wait=2"}}, body)
+func (p *player) postToShop(ctx context.Context, o *order, url string, body any) (history.Value, error) {
+	response, err := p.http.Call(ctx, url, http.Header{"Idempotency-Key": {o.number()}, "Prefer": {"wait=2"}}, body)
 	if o.hasReversal && err == nil && response.Status == http.StatusConflict && strings.Contains(string(response.Body), "/problems/reversed") {
 		return history.Committed, nil // The reversal's own effects return the money.
 	}
@@ -141,8 +138,8 @@ func (r *run) postToShop(ctx context.Context, o *order, url string, body any) (h
 }
 
 // addShopBalances adds the available and held amounts of a region's buyers, merchants and articles.
-func (r *run) addShopBalances(ctx context.Context, region int, into map[string]int64) error {
-	balances, err := r.http.Balances(ctx, r.shopURL(region))
+func (p *player) addShopBalances(ctx context.Context, region int, into map[string]int64) error {
+	balances, err := p.http.Balances(ctx, p.shopURL(region))
 	for name, balance := range balances {
 		if !strings.HasPrefix(name, "paid by ") {
 			into[name] = balance

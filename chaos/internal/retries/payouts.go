@@ -16,7 +16,7 @@ import (
 )
 
 // payout settles the merchant o.to. Its first answer supplies its amount and effects.
-var payout = protocol{"payout", false, (*run).payoutOrder, func(*order) map[string]int64 { return map[string]int64{} }}
+var payout = protocol{"payout", false, (*player).payoutOrder, func(*order) map[string]int64 { return map[string]int64{} }}
 
 // payoutSpread bounds the random delay of a payout in a scenario.
 const payoutSpread = 30 * time.Second
@@ -30,8 +30,8 @@ func businessDay(now time.Time) (cycle, zone string) {
 }
 
 // settle settles today's cycle of one merchant, or of all for "", and returns the payouts by merchant.
-func (r *run) settle(ctx context.Context, region int, merchant string) (map[string]int64, error) {
-	status, raw, err := r.roundTrip(ctx, r.shopURL(region)+"/settlements", nil, map[string]any{"cycle": r.cycle, "early": true, "merchant": merchant})
+func (p *player) settle(ctx context.Context, region int, merchant string) (map[string]int64, error) {
+	status, raw, err := p.roundTrip(ctx, p.shopURL(region)+"/settlements", nil, map[string]any{"cycle": p.cycle, "early": true, "merchant": merchant})
 	switch {
 	case err != nil:
 		return nil, err
@@ -56,8 +56,8 @@ func (r *run) settle(ctx context.Context, region int, merchant string) (map[stri
 	return payouts, err
 }
 
-func (r *run) payoutOrder(ctx context.Context, o *order, region int) (history.Value, error) {
-	payouts, err := r.settle(ctx, region, o.to)
+func (p *player) payoutOrder(ctx context.Context, o *order, region int) (history.Value, error) {
+	payouts, err := p.settle(ctx, region, o.to)
 	if err != nil {
 		return history.None, err
 	}
@@ -68,10 +68,10 @@ func (r *run) payoutOrder(ctx context.Context, o *order, region int) (history.Va
 		return history.Committed, nil
 	}
 	o.Effects[paidOut+o.to] = payouts[o.to]
-	r.count(countOf(o.protocol))
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	o.earlierOrders = len(r.orders)
+	p.count(countOf(o.protocol))
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	o.earlierOrders = len(p.orders)
 	return history.Committed, nil
 }
 
@@ -94,10 +94,7 @@ func (p *player) startPayouts(ctx context.Context) (stop func()) {
 			case <-started:
 			case <-time.After(delay):
 			}
-			p.mu.Lock()
-			o := p.newOrder(payout, merchant, merchant, 0)
-			p.mu.Unlock()
-			p.sendUntilAnswered(ctx, o)
+			p.sendUntilAnswered(ctx, p.newOrder(payout, merchant, merchant, 0))
 		})
 	}
 	p.payoutRounds++

@@ -38,8 +38,8 @@ func pointsPayload(account string, amount int64) string {
 	return fmt.Sprintf(`{"account":%q,"amount":%d}`, account, amount)
 }
 
-func (r *run) startPoints(ctx context.Context) error {
-	db, dialect, err := sqldb.Open(ctx, "sqlite:"+filepath.Join(r.Dir, "loyalty.db"))
+func (p *player) startPoints(ctx context.Context) error {
+	db, dialect, err := sqldb.Open(ctx, "sqlite:"+filepath.Join(p.Dir, "loyalty.db"))
 	if err != nil {
 		return err
 	}
@@ -47,18 +47,18 @@ func (r *run) startPoints(ctx context.Context) error {
 	if err := errors.Join(err, barrier.MigrateSchema(ctx, db, dialect.Dialect, ""), dialect.Migrate(ctx, db, "CREATE TABLE points (account text, amount bigint)")); err != nil {
 		return errors.Join(err, db.Close())
 	}
-	r.points = &points{db: db}
-	p := branch.New(b, branch.Options{})
-	branch.HandleSaga(p, "add", branch.Saga[pointsChange]{Action: r.points.action, Compensate: func(ctx context.Context, tx *sql.Tx, _ *barrier.Call, c pointsChange) error {
+	p.points = &points{db: db}
+	participant := branch.New(b, branch.Options{})
+	branch.HandleSaga(participant, "add", branch.Saga[pointsChange]{Action: p.points.action, Compensate: func(ctx context.Context, tx *sql.Tx, _ *barrier.Call, c pointsChange) error {
 		return addPoints(ctx, tx, c.Account, -c.Amount)
 	}})
-	server := httptest.NewServer(p.Handler())
-	r.closers = append(r.closers, func() error {
+	server := httptest.NewServer(participant.Handler())
+	p.closers = append(p.closers, func() error {
 		server.Close()
-		p.Close()
+		participant.Close()
 		return db.Close()
 	})
-	return r.tool(ctx, "participant", "set", "loyalty", "--placement", "shared", "--endpoint", "east="+server.URL+",west="+server.URL)
+	return p.command(ctx, "participant", "set", "loyalty", "--placement", "shared", "--endpoint", "east="+server.URL+",west="+server.URL)
 }
 
 func (p *points) action(ctx context.Context, tx *sql.Tx, call *barrier.Call, c pointsChange) error {

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
-	"slices"
 	"strings"
 	"time"
 
@@ -20,6 +19,7 @@ import (
 // lossAlarm matches a status that reports lost commits in a participant's database or in the journal.
 var lossAlarm = regexp.MustCompile(`lacks commits|participant recover|journal has lost|journal check`)
 
+// recoveryAdvice applies before a promotion, when a standby may lack commits.
 var recoveryAdvice = regexp.MustCompile(`(participant|region) recover|journal has lost|journal check`)
 
 func (p *player) startStandby(ctx context.Context, region *proc.Region) (*proc.Server, error) {
@@ -32,7 +32,7 @@ func (p *player) startStandby(ctx context.Context, region *proc.Region) (*proc.S
 
 // awaitStandbys waits until a region's server has want standbys that match a condition on pg_stat_replication.
 func (p *player) awaitStandbys(ctx context.Context, region *proc.Region, condition string, want int64) error {
-	return within(ctx, p.setup.HangAfter, func() error {
+	return p.retry(ctx, func() error {
 		n, err := countIn(ctx, region, "SELECT count(*) FROM pg_stat_replication WHERE "+condition)
 		return errors.Join(err, need(n == want, "%s has %d standbys with %s, want %d", region.Name, n, condition, want))
 	})
@@ -85,20 +85,21 @@ func (p *player) promoteSynchronous(ctx context.Context, f Fault, region *proc.R
 		if f.Partitioned {
 			return p.promoteInPartition(ctx, region, promote)
 		}
-		return errors.Join(p.requireNoRecoveryAdvice(ctx), promote())
+		return errors.Join(p.forbidStatus(ctx, "status asks for no recovery before a promotion", recoveryAdvice), promote())
 	}); err != nil {
 		return err
 	}
+	noAlarm := func() error { return p.forbidStatus(ctx, "a correct promotion raises no alarm", lossAlarm) }
 	if f.Kind == promotedLate { // Until its promotion the standby did lack commits.
-		return p.await(ctx, "the alarm ends with the promotion", func() error { return p.requireNoLossAlarm(ctx) })
+		return p.await(ctx, "the alarm ends with the promotion", noAlarm)
 	}
-	return errors.Join(p.requireNoLossAlarm(ctx), p.everyRoutePays(ctx), p.requireNoLossAlarm(ctx))
+	return errors.Join(noAlarm(), p.everyRoutePays(ctx), noAlarm())
 }
 
 // promoteInPartition requires that the new server takes no payment until the other regions can know of it.
 func (p *player) promoteInPartition(ctx context.Context, region *proc.Region, promote func() error) error {
 	for _, other := range regionNames[:len(p.shops)] {
-		for _, link := range slices.Concat(p.links(region.Name, other), p.links(other, region.Name)) {
+		for _, link := range p.linksBetween(region.Name, other) {
 			if err := link.Cut(netproxy.Drop); err != nil {
 				return err
 			}
@@ -108,10 +109,7 @@ func (p *player) promoteInPartition(ctx context.Context, region *proc.Region, pr
 	if err := promote(); err != nil {
 		return err
 	}
-	if err := p.await(ctx, "the status says that the new server waits", func() error {
-		n, err := p.namings(ctx, "waits for the coordinators of")
-		return errors.Join(err, need(n > 0, "it does not"))
-	}); err != nil {
+	if err := p.awaitStatus(ctx, "the status says that the new server waits", "waits for the coordinators of"); err != nil {
 		return err
 	}
 	local := p.scriptedPayment(region.Accounts[0])
@@ -130,23 +128,6 @@ func (p *player) commitWithoutStandby(ctx context.Context, f Fault, region *proc
 	cancelled, err := p.requireNoAcknowledgement(ctx, f, region)
 	p.effect("%s %s: %d commits are only on the primary", f.Kind, f.Region, cancelled)
 	return errors.Join(err, need(cancelled > 0, "%s: %w: no commit waited for the standby", f, ErrNoEffect))
-}
-
-// requireNoRecoveryAdvice is for the time before a promotion, in which a standby may lack commits.
-func (p *player) requireNoRecoveryAdvice(ctx context.Context) error {
-	out, err := p.operate(ctx, nil, "region", "status")
-	if recoveryAdvice.MatchString(out) {
-		return &Violation{"status asks for no recovery before a promotion", fmt.Errorf("the status is:\n%s", out)}
-	}
-	return err
-}
-
-func (p *player) requireNoLossAlarm(ctx context.Context) error {
-	out, err := p.operate(ctx, nil, "region", "status")
-	if lossAlarm.MatchString(out) {
-		return &Violation{"a correct promotion raises no alarm", fmt.Errorf("the status is:\n%s", out)}
-	}
-	return err
 }
 
 // promoteAsynchronous promotes a standby that lacks acknowledged commits. The region must stop until it is recovered.
@@ -231,26 +212,18 @@ func (p *player) loseLastPayment(ctx context.Context, f Fault, region *proc.Regi
 	}); err != nil {
 		return err
 	}
-	if err := errors.Join(p.recoverRegion(ctx, Fault{Region: f.Region}, "--disks-lost", "--confirm-region", f.Region), p.requireAuditedWindow(ctx, lostAt)); err != nil {
+	if err := errors.Join(p.recoverRegion(ctx, Fault{Region: f.Region}, "--disks-lost", "--confirm-region", f.Region), p.requireInLostWindow(ctx, lostAt, "region", "history")); err != nil {
 		return err
 	}
 	return errors.Join(p.awaitCommit(ctx, "the client repeats the lost payment", lost, f.Region), p.awaitBalance(ctx, buyer, 0))
 }
 
 func (p *player) requireConsentAsked(ctx context.Context, region string) error {
-	out, err := p.operate(ctx, nil, slices.Concat([]string{"region", "recover", region, "--reason", "chaos"}, moveFlags)...)
+	out, err := p.output(ctx, recoveryOf(region)...)
 	if err == nil || !strings.Contains(out, "nothing was given up") {
 		return &Violation{"a recovery stops before it gives a payment up", errors.Join(err, fmt.Errorf("it prints:\n%s", out))}
 	}
 	return nil
-}
-
-func (p *player) requireAuditedWindow(ctx context.Context, lostAt time.Time) error {
-	out, err := p.operate(ctx, nil, "region", "history")
-	if err != nil {
-		return err
-	}
-	return checkLostWindow(out, lostAt)
 }
 
 // replacePrimary promotes a standby, and requires that the journal has fewer rows afterwards.

@@ -28,15 +28,15 @@ type protocol struct {
 }
 
 var (
-	execute = protocol{"execute", true, (*run).execute, func(o *order) map[string]int64 {
+	execute = protocol{"execute", true, (*player).executeOrder, func(o *order) map[string]int64 {
 		return map[string]int64{o.from: -o.amount, o.to: o.amount, pointsOf(o.from): o.amount}
 	}}
-	clientTCC = protocol{"tcc", true, (*run).clientTCC, transfer}
-	saga      = protocol{"dtm-saga", false, (*run).dtmSaga, func(o *order) map[string]int64 {
+	clientTCC = protocol{"tcc", true, (*player).clientTCC, transfer}
+	saga      = protocol{"dtm-saga", false, (*player).dtmSaga, func(o *order) map[string]int64 {
 		return map[string]int64{pointsOf(o.from): -o.amount, pointsOf(o.to): o.amount}
 	}}
-	transactionProtocols = []protocol{execute, clientTCC, saga, {"dtm-tcc", true, (*run).dtmTCC, transfer},
-		{"dtm-message", true, (*run).dtmMessage, func(o *order) map[string]int64 { return map[string]int64{pointsOf(o.to): o.amount % 1000} }}}
+	transactionProtocols = []protocol{execute, clientTCC, saga, {"dtm-tcc", true, (*player).dtmTCC, transfer},
+		{"dtm-message", true, (*player).dtmMessage, func(o *order) map[string]int64 { return map[string]int64{pointsOf(o.to): o.amount % 1000} }}}
 )
 
 func transfer(o *order) map[string]int64 { return map[string]int64{o.from: -o.amount, o.to: o.amount} }
@@ -53,12 +53,12 @@ func (o *order) durability() string {
 	return "regional"
 }
 
-func (r *run) tx(o *order) client.Tx {
+func (p *player) tx(o *order) client.Tx {
 	options := client.Options{Timeout: timeoutSeconds * time.Second, RetryInterval: 200 * time.Millisecond, Durability: client.Regional}
 	if o.global {
 		options.Durability = client.Global
 	}
-	return client.Tx{Gid: o.Key, Branches: workload.Branches(r.d, o.from, o.to, o.amount), Options: options}
+	return client.Tx{Gid: o.Key, Branches: workload.Branches(p.d, o.from, o.to, o.amount), Options: options}
 }
 
 func outcome(state client.State, err error) (history.Value, error) {
@@ -75,24 +75,24 @@ func outcome(state client.State, err error) (history.Value, error) {
 	return history.None, errUndecided
 }
 
-// execute transfers money and awards the payer points by a message.
-func (r *run) execute(ctx context.Context, o *order, region int) (history.Value, error) {
-	tx := r.tx(o)
+// executeOrder transfers money and awards the payer points by a message.
+func (p *player) executeOrder(ctx context.Context, o *order, region int) (history.Value, error) {
+	tx := p.tx(o)
 	tx.Messages = []client.Message{{ID: "points", URL: pointsAction, Payload: []byte(pointsPayload(o.from, o.amount))}}
-	return outcome(r.native[region].Execute(ctx, tx, client.Decided))
+	return outcome(p.native[region].Execute(ctx, tx, client.Decided))
 }
 
-func (r *run) clientTCC(ctx context.Context, o *order, region int) (history.Value, error) {
-	return r.beginAndTry(ctx, o, region, true)
+func (p *player) clientTCC(ctx context.Context, o *order, region int) (history.Value, error) {
+	return p.beginAndTry(ctx, o, region, true)
 }
 
 // giveUp is a client that aborts even if its tries succeed.
-func (r *run) giveUp(ctx context.Context, o *order, region int) (history.Value, error) {
-	return r.beginAndTry(ctx, o, region, false)
+func (p *player) giveUp(ctx context.Context, o *order, region int) (history.Value, error) {
+	return p.beginAndTry(ctx, o, region, false)
 }
 
-func (r *run) beginAndTry(ctx context.Context, o *order, region int, commit bool) (history.Value, error) {
-	c, tx := r.native[region], r.tx(o)
+func (p *player) beginAndTry(ctx context.Context, o *order, region int, commit bool) (history.Value, error) {
+	c, tx := p.native[region], p.tx(o)
 	for i := range tx.Branches {
 		tx.Branches[i].Try = ""
 	}
@@ -100,7 +100,7 @@ func (r *run) beginAndTry(ctx context.Context, o *order, region int, commit bool
 		return value, err
 	}
 	for _, b := range tx.Branches {
-		if err := r.try(ctx, o, b, region); errors.Is(err, errConflict) {
+		if err := p.try(ctx, o, b, region); errors.Is(err, errConflict) {
 			commit = false
 		} else if err != nil {
 			return history.None, err
@@ -120,10 +120,10 @@ func (r *run) beginAndTry(ctx context.Context, o *order, region int, commit bool
 }
 
 // try makes a client's own try, which has no epoch, in whichever region accepts or refuses it.
-func (r *run) try(ctx context.Context, o *order, b client.Branch, region int) (err error) {
-	path := r.d.Participant.Of(b.ID).Try + "?" + url.Values{"gid": {o.Key}, "trans_type": {"tcc"}, "branch_id": {b.ID}, "op": {"try"}}.Encode()
+func (p *player) try(ctx context.Context, o *order, b client.Branch, region int) (err error) {
+	path := p.d.Participant.Of(b.ID).Try + "?" + url.Values{"gid": {o.Key}, "trans_type": {"tcc"}, "branch_id": {b.ID}, "op": {"try"}}.Encode()
 	for _, i := range []int{region, 1 - region} {
-		err = r.call(ctx, r.d.Regions[i].Tap.URL()+path, http.Header{"Lockstep-Durability": {o.durability()}}, json.RawMessage(b.Payload), nil)
+		err = p.call(ctx, p.d.Regions[i].Tap.URL()+path, http.Header{"Lockstep-Durability": {o.durability()}}, json.RawMessage(b.Payload), nil)
 		if err == nil || errors.Is(err, errConflict) {
 			break
 		}
@@ -131,21 +131,21 @@ func (r *run) try(ctx context.Context, o *order, b client.Branch, region int) (e
 	return err
 }
 
-func (r *run) dtmURL(region int, verb string) string {
-	return "http://" + r.d.Regions[region].HTTP[0] + "/api/dtmsvr/" + verb
+func (p *player) dtmURL(region int, verb string) string {
+	return "http://" + p.d.Regions[region].HTTP[0] + "/api/dtmsvr/" + verb
 }
 
-func (r *run) dtm(ctx context.Context, o *order, region int, mode, verb string, fields map[string]any) error {
+func (p *player) dtm(ctx context.Context, o *order, region int, mode, verb string, fields map[string]any) error {
 	body := map[string]any{"gid": o.Key, "trans_type": mode}
 	if verb != "registerBranch" {
 		maps.Copy(body, map[string]any{"timeout_to_fail": timeoutSeconds, "retry_interval": 1, "branch_headers": map[string]string{"Lockstep-Durability": o.durability()}})
 	}
 	maps.Copy(body, fields)
-	return r.call(ctx, r.dtmURL(region, verb), nil, body, nil)
+	return p.call(ctx, p.dtmURL(region, verb), nil, body, nil)
 }
 
 // dtmOutcome interprets the answer to a DTM request. DTM answers a repeat of any finished transaction with 409, so its clients query the status.
-func (r *run) dtmOutcome(ctx context.Context, o *order, region int, success history.Value, err error) (history.Value, error) {
+func (p *player) dtmOutcome(ctx context.Context, o *order, region int, success history.Value, err error) (history.Value, error) {
 	if err == nil {
 		return success, nil
 	}
@@ -153,7 +153,7 @@ func (r *run) dtmOutcome(ctx context.Context, o *order, region int, success hist
 		return history.None, err
 	}
 	var answer struct{ Transaction struct{ Status string } }
-	if err := r.call(ctx, r.dtmURL(region, "query?gid="+url.QueryEscape(o.Key)), nil, nil, &answer); err != nil {
+	if err := p.call(ctx, p.dtmURL(region, "query?gid="+url.QueryEscape(o.Key)), nil, nil, &answer); err != nil {
 		return history.None, err
 	}
 	switch answer.Transaction.Status {
@@ -165,38 +165,38 @@ func (r *run) dtmOutcome(ctx context.Context, o *order, region int, success hist
 	return history.None, errUndecided
 }
 
-func (r *run) dtmTCC(ctx context.Context, o *order, region int) (history.Value, error) {
-	if err := r.dtm(ctx, o, region, "tcc", "prepare", nil); err != nil {
-		return r.dtmOutcome(ctx, o, region, history.None, err)
+func (p *player) dtmTCC(ctx context.Context, o *order, region int) (history.Value, error) {
+	if err := p.dtm(ctx, o, region, "tcc", "prepare", nil); err != nil {
+		return p.dtmOutcome(ctx, o, region, history.None, err)
 	}
-	for _, b := range r.tx(o).Branches {
+	for _, b := range p.tx(o).Branches {
 		branch := map[string]any{"branch_id": b.ID, "confirm": b.Confirm, "cancel": b.Cancel, "data": string(b.Payload)}
-		if err := r.dtm(ctx, o, region, "tcc", "registerBranch", branch); err != nil {
-			return r.dtmOutcome(ctx, o, region, history.None, err)
+		if err := p.dtm(ctx, o, region, "tcc", "registerBranch", branch); err != nil {
+			return p.dtmOutcome(ctx, o, region, history.None, err)
 		}
-		if err := r.try(ctx, o, b, region); errors.Is(err, errConflict) {
-			return r.dtmOutcome(ctx, o, region, history.Aborted, r.dtm(ctx, o, region, "tcc", "abort", nil))
+		if err := p.try(ctx, o, b, region); errors.Is(err, errConflict) {
+			return p.dtmOutcome(ctx, o, region, history.Aborted, p.dtm(ctx, o, region, "tcc", "abort", nil))
 		} else if err != nil {
 			return history.None, err
 		}
 	}
-	return r.dtmOutcome(ctx, o, region, history.Committed, r.dtm(ctx, o, region, "tcc", "submit", nil))
+	return p.dtmOutcome(ctx, o, region, history.Committed, p.dtm(ctx, o, region, "tcc", "submit", nil))
 }
 
-func (r *run) dtmSaga(ctx context.Context, o *order, region int) (history.Value, error) {
+func (p *player) dtmSaga(ctx context.Context, o *order, region int) (history.Value, error) {
 	step := map[string]string{"action": pointsAction, "compensate": pointsCompensate}
-	return r.dtmOutcome(ctx, o, region, history.Committed, r.dtm(ctx, o, region, "saga", "submit", map[string]any{
+	return p.dtmOutcome(ctx, o, region, history.Committed, p.dtm(ctx, o, region, "saga", "submit", map[string]any{
 		"wait_result": true, "steps": []any{step, step}, "payloads": []string{pointsPayload(o.from, -o.amount), pointsPayload(o.to, o.amount)}}))
 }
 
-func (r *run) dtmMessage(ctx context.Context, o *order, region int) (history.Value, error) {
-	return r.dtmOutcome(ctx, o, region, history.Committed, r.dtm(ctx, o, region, "msg", "submit", map[string]any{
+func (p *player) dtmMessage(ctx context.Context, o *order, region int) (history.Value, error) {
+	return p.dtmOutcome(ctx, o, region, history.Committed, p.dtm(ctx, o, region, "msg", "submit", map[string]any{
 		"steps": []any{map[string]string{"action": pointsAction}}, "payloads": []string{pointsPayload(o.to, o.Effects[pointsOf(o.to)])}}))
 }
 
 // call posts in as JSON, or sends a GET if in is nil, and decodes a successful response into out.
-func (r *run) call(ctx context.Context, url string, header http.Header, in, out any) error {
-	status, raw, err := r.roundTrip(ctx, url, header, in)
+func (p *player) call(ctx context.Context, url string, header http.Header, in, out any) error {
+	status, raw, err := p.roundTrip(ctx, url, header, in)
 	switch {
 	case err != nil:
 		return err
@@ -212,7 +212,7 @@ func (r *run) call(ctx context.Context, url string, header http.Header, in, out 
 	return json.Unmarshal(raw, out)
 }
 
-func (r *run) roundTrip(ctx context.Context, url string, header http.Header, in any) (status int, raw []byte, err error) {
-	response, err := r.http.Call(ctx, url, header, in)
+func (p *player) roundTrip(ctx context.Context, url string, header http.Header, in any) (status int, raw []byte, err error) {
+	response, err := p.http.Call(ctx, url, header, in)
 	return response.Status, response.Body, err
 }

@@ -28,19 +28,19 @@ import (
 
 var (
 	// A reversal's amount is the rest of its payment.
-	reversal = protocol{"reversal", false, (*run).reverseOrder, refund.effects}
-	topUp    = protocol{"top-up", false, (*run).topUpOrder, func(o *order) map[string]int64 {
+	reversal = protocol{"reversal", false, (*player).reverseOrder, refund.effects}
+	topUp    = protocol{"top-up", false, (*player).topUpOrder, func(o *order) map[string]int64 {
 		return map[string]int64{"buyer " + o.from: o.amount, toppedUp + o.from: o.amount}
 	}}
-	withdrawal = protocol{"withdrawal", false, (*run).withdrawOrder, func(o *order) map[string]int64 {
+	withdrawal = protocol{"withdrawal", false, (*player).withdrawOrder, func(o *order) map[string]int64 {
 		return map[string]int64{"buyer " + o.from: -o.amount}
 	}}
 	// A bill is a balance payment without articles.
-	bill = protocol{"bill", false, (*run).payBill, func(o *order) map[string]int64 {
+	bill = protocol{"bill", false, (*player).payBill, func(o *order) map[string]int64 {
 		return map[string]int64{"buyer " + o.from: -o.amount, "merchant " + o.to: o.amount, booked + o.to: o.amount, announced + o.to: o.amount}
 	}}
 	// A cardSale reserves an article, and pays that reservation by card.
-	cardSale = protocol{"card sale", false, (*run).sellByCard, func(o *order) map[string]int64 {
+	cardSale = protocol{"card sale", false, (*player).sellByCard, func(o *order) map[string]int64 {
 		return map[string]int64{"article " + o.to: -1, booked + o.to: o.amount, announced + o.to: o.amount}
 	}}
 )
@@ -54,45 +54,45 @@ const (
 	firstAttemptFailed = "ERROR:  first attempt"
 )
 
-func (r *run) reverseOrder(ctx context.Context, o *order, region int) (history.Value, error) {
-	return r.postToShop(ctx, o, r.shopURL(region)+"/v1/reversals", map[string]any{"merchant": o.to, "order_no": o.reverses, "reversal_no": o.number()})
+func (p *player) reverseOrder(ctx context.Context, o *order, region int) (history.Value, error) {
+	return p.postToShop(ctx, o, p.shopURL(region)+"/v1/reversals", map[string]any{"merchant": o.to, "order_no": o.reverses, "reversal_no": o.number()})
 }
 
-func (r *run) withdrawOrder(ctx context.Context, o *order, region int) (history.Value, error) {
-	return r.postToShop(ctx, o, r.shopURL(region)+"/accounts/withdrawals", map[string]any{"kind": "buyer", "id": o.from, "withdrawal_no": o.number(), "amount": o.amount})
+func (p *player) withdrawOrder(ctx context.Context, o *order, region int) (history.Value, error) {
+	return p.postToShop(ctx, o, p.shopURL(region)+"/accounts/withdrawals", map[string]any{"kind": "buyer", "id": o.from, "withdrawal_no": o.number(), "amount": o.amount})
 }
 
-func (r *run) payBill(ctx context.Context, o *order, region int) (history.Value, error) {
-	return r.postToShop(ctx, o, r.shopURL(region)+"/v1/payments", map[string]any{"merchant": o.to, "order_no": o.number(), "buyer": o.from, "amount": o.amount})
+func (p *player) payBill(ctx context.Context, o *order, region int) (history.Value, error) {
+	return p.postToShop(ctx, o, p.shopURL(region)+"/v1/payments", map[string]any{"merchant": o.to, "order_no": o.number(), "buyer": o.from, "amount": o.amount})
 }
 
 // sellByCard is refused if the reservation expires first. Its stock then returns without a request.
-func (r *run) sellByCard(ctx context.Context, o *order, region int) (history.Value, error) {
+func (p *player) sellByCard(ctx context.Context, o *order, region int) (history.Value, error) {
 	const reservationSeconds = 20
 	reservation := map[string]any{"merchant": o.to, "order_no": o.number(), "items": []any{map[string]any{"sku": o.to, "n": 1}}, "ttl_seconds": reservationSeconds}
-	if value, err := r.postToShop(ctx, o, r.shopURL(region)+"/v1/orders", reservation); value != history.Committed || err != nil {
+	if value, err := p.postToShop(ctx, o, p.shopURL(region)+"/v1/orders", reservation); value != history.Committed || err != nil {
 		return value, err
 	}
-	return r.payByCard(ctx, o, region, "order", o.paymentID)
+	return p.payByCard(ctx, o, region, "order", o.paymentID)
 }
 
 // topUpOrder is a card payment to the merchant o.to that credits the buyer o.from.
-func (r *run) topUpOrder(ctx context.Context, o *order, region int) (history.Value, error) {
-	return r.payByCard(ctx, o, region, "top_up", o.from)
+func (p *player) topUpOrder(ctx context.Context, o *order, region int) (history.Value, error) {
+	return p.payByCard(ctx, o, region, "top_up", o.from)
 }
 
 // payByCard sends a signed payment with one further field.
-func (r *run) payByCard(ctx context.Context, o *order, region int, field, value string) (history.Value, error) {
+func (p *player) payByCard(ctx context.Context, o *order, region int, field, value string) (history.Value, error) {
 	const path = "/v1/payments"
 	body, err := json.Marshal(map[string]any{"order_no": o.number(), "method": "card", "card_token": "4111111111111111", "amount": o.amount, "currency": "CNY", field: value})
-	address, ok := r.public.Load(r.shops[region].Addr)
-	if err := errors.Join(err, need(ok, "%s has no public address", r.shops[region].Name)); err != nil {
+	address, ok := p.public.Load(p.shops[region].Addr)
+	if err := errors.Join(err, need(ok, "%s has no public address", p.shops[region].Name)); err != nil {
 		return history.None, err
 	}
 	now := strconv.FormatInt(time.Now().Unix(), 10)
 	signature := ed25519.Sign(signingKey, []byte(strings.Join([]string{o.to, now, http.MethodPost, path, string(body)}, "\n")))
 	header := http.Header{"Lockstep-Merchant": {o.to}, "Lockstep-Timestamp": {now}, "Lockstep-Signature": {base64.StdEncoding.EncodeToString(signature)}}
-	return checkout.Outcome(r.http.Call(ctx, fmt.Sprint("http://", address, path), header, json.RawMessage(body)))
+	return checkout.Outcome(p.http.Call(ctx, fmt.Sprint("http://", address, path), header, json.RawMessage(body)))
 }
 
 // withChannels starts the channel simulator and connects each process of a service to it.
@@ -102,7 +102,7 @@ func (p *player) withChannels(ctx context.Context, service proc.Service, regions
 		return service, err
 	}
 	// The simulator's cards send no callbacks, so all regions can share one channels file.
-	simulator := proc.NewNode("", "", process.Spec{Name: "simulator", Dir: p.Dir, Path: filepath.Join(p.setup.Bin, "lockstep-participants"),
+	simulator := proc.NewNode("", "", process.Spec{Name: "simulator", Dir: p.Dir, Path: filepath.Join(p.Bin, "lockstep-participants"),
 		Args: []string{"simulate-channels", "--dir", p.Dir, "--service", "http://" + addrs[0]}})
 	p.closers = append(p.closers, simulator.Close)
 	if err := simulator.Launch(); err != nil {
@@ -115,7 +115,7 @@ func (p *player) withChannels(ctx context.Context, service proc.Service, regions
 		p.public.Store(listen, public)
 		return append(args(listen, db, coordinator), "--public-listen", public, "--channels", filepath.Join(p.Dir, "channels.yaml"))
 	}
-	return service, within(ctx, p.setup.HangAfter, func() error {
+	return service, p.retry(ctx, func() error {
 		log, err := os.ReadFile(simulator.Log())
 		return errors.Join(err, need(strings.Contains(string(log), "ready"), "the channel simulator has not started: %s", log))
 	})
@@ -164,19 +164,12 @@ func (p *player) slowClients() (each []func(context.Context)) {
 
 // sendSlow reports whether a request of slowAmount was committed. It first sends the requests that leave that amount to return.
 func (p *player) sendSlow(ctx context.Context, kind protocol, buyer, merchant string) bool {
-	commits := func(create func() *order) bool {
-		p.mu.Lock()
-		o := create()
-		p.mu.Unlock()
-		return p.sendUntilAnswered(ctx, o) == history.Committed
-	}
+	commits := func(o *order) bool { return p.sendUntilAnswered(ctx, o) == history.Committed }
 	if kind.name == payment.name || kind.name == deposit.name {
-		return commits(func() *order { return p.newOrder(kind, buyer, merchant, slowAmount) })
+		return commits(p.newOrder(kind, buyer, merchant, slowAmount))
 	}
 	paid := p.newPayment(buyer, merchant, slowAmount+1)
-	return commits(func() *order { return paid }) &&
-		commits(func() *order { return p.newReturn(refund, paid, 1) }) &&
-		commits(func() *order { return p.newReturn(kind, paid, slowAmount) })
+	return commits(paid) && commits(p.newReturn(refund, paid, 1)) && commits(p.newReturn(kind, paid, slowAmount))
 }
 
 // failedFirstAttempts counts the tries that failFirstAttempts has failed on the regions' current servers.

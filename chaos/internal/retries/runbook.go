@@ -16,7 +16,7 @@ var shellBlock = regexp.MustCompile("(?s)```sh\n(.*?)```")
 
 // runbook executes the commands of one section of a page in order. After an error it executes nothing more.
 type runbook struct {
-	r        *run
+	p        *player
 	page     string
 	commands []string
 	// values replaces words of the commands, such as FILE.
@@ -24,10 +24,10 @@ type runbook struct {
 	err    error
 }
 
-func (r *run) openRunbook(page, heading string) *runbook {
+func (p *player) openRunbook(page, heading string) *runbook {
 	raw, err := runbooks.Pages.ReadFile(page + ".md")
-	b := &runbook{r: r, page: page, err: err, values: map[string][]string{
-		"FILE": {r.d.Regions[west].File}, "WEST": {r.d.Regions[west].Admin[0]}, "30s": {"1s"}, "block": strings.Fields(r.AtRisk)}}
+	b := &runbook{p: p, page: page, err: err, values: map[string][]string{
+		"FILE": {p.d.Regions[west].File}, "WEST": {p.d.Regions[west].Admin[0]}, "30s": {"1s"}, "block": strings.Fields(p.outcome.Fault.atRisk)}}
 	_, section, _ := strings.Cut(string(raw), "\n## "+heading+"\n")
 	section, _, _ = strings.Cut(section, "\n## ")
 	for _, block := range shellBlock.FindAllStringSubmatch(section, -1) {
@@ -59,27 +59,27 @@ func (b *runbook) step(prefix string, execute func(args []string) error) {
 				args = append(args, word)
 			}
 		}
-		b.r.Say("%s.md: %s", b.page, b.commands[0])
-		b.r.count("runbook commands")
+		b.p.say("%s.md: %s", b.page, b.commands[0])
+		b.p.count("runbook commands")
 		b.commands = b.commands[1:]
 		return execute(slices.Clip(args))
 	})
 }
 
-// once runs the next command, which must exit with code.
-func (b *runbook) once(ctx context.Context, prefix string, code int, flags ...string) (out string) {
+// once runs the next command, which must succeed.
+func (b *runbook) once(ctx context.Context, prefix string) (out string) {
 	b.step(prefix, func(args []string) (err error) {
-		out, err = b.r.lockstep(ctx, code, append(args, flags...)...)
+		out, err = b.p.requireExit(ctx, 0, args...)
 		return err
 	})
 	return out
 }
 
 // until repeats the next command until it succeeds and prints text.
-func (b *runbook) until(ctx context.Context, prefix, text string, flags ...string) {
+func (b *runbook) until(ctx context.Context, prefix, text string) {
 	b.step(prefix, func(args []string) error {
-		return eventually(ctx, func() error {
-			out, err := b.r.lockstep(ctx, 0, append(args, flags...)...)
+		return b.p.retry(ctx, func() error {
+			out, err := b.p.requireExit(ctx, 0, args...)
 			if err == nil && !strings.Contains(out, text) {
 				err = fmt.Errorf("lockstep %s does not print %q:\n%s", prefix, text, out)
 			}
@@ -99,23 +99,11 @@ func (b *runbook) end() error {
 	return nil
 }
 
-// lockstep runs the CLI, which must exit with code.
-func (r *run) lockstep(ctx context.Context, code int, args ...string) (string, error) {
-	ctx, cancel := context.WithTimeout(ctx, 2*patience) // longer than the commands' own waits, so that they report the cause
-	defer cancel()
-	out, err := r.d.Tool(ctx, args...)
-	got := 0
-	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
-		got, err = exit.ExitCode(), nil
+// requireExit runs a runbook's command, which must exit with code.
+func (p *player) requireExit(ctx context.Context, code int, args ...string) (string, error) {
+	out, err := p.operate(ctx, nil, args...)
+	if exit, hasExited := errors.AsType[*exec.ExitError](err); hasExited && exit.ExitCode() == code {
+		return out, nil
 	}
-	if err == nil && got != code {
-		err = fmt.Errorf("lockstep %s: exit code %d, want %d:\n%s", strings.Join(args, " "), got, code, out)
-	}
-	return out, err
-}
-
-// tool runs a command with the regions file.
-func (r *run) tool(ctx context.Context, args ...string) error {
-	_, err := r.lockstep(ctx, 0, append(args, "--context", r.d.Regions[west].File)...)
-	return err
+	return out, errors.Join(err, need(code == 0, "lockstep %s did not exit with code %d:\n%s", strings.Join(args, " "), code, out))
 }

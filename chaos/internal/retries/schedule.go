@@ -70,6 +70,13 @@ var (
 	withTarget = []string{partition, oneWay, handover, regionLoss, diskLoss, secondFailover, reversedFailover, wrongDatabase, survive}
 )
 
+// The indexes of regionNames.
+const (
+	east = iota
+	west
+	north
+)
+
 const paymentsWorkload = "payments"
 
 // Schedule is a sequence of scenarios on one deployment. Each scenario is one fault with those that it contains, and ends with all checks.
@@ -91,6 +98,8 @@ type Schedule struct {
 	Rate int `json:"rate,omitempty"`
 	// RoundTripMillis delays the traffic between any two sites.
 	RoundTripMillis int `json:"round_trip_ms,omitempty"`
+	// Brief leaves the handover, the payment service and most requests out of a schedule on Setup.Wallets.
+	Brief bool `json:"-"`
 }
 
 // Fault is a failure or an operator's action in one region.
@@ -123,6 +132,8 @@ type Fault struct {
 	Outage string `json:"outage,omitempty"`
 	// EveryColumn makes drift try all alterations of each table instead of one.
 	EveryColumn bool `json:"every_column,omitempty"`
+	// atRisk is the runbook's value of --at-risk, with any flags that it needs.
+	atRisk string
 }
 
 func (f Fault) String() string {
@@ -158,6 +169,8 @@ func PullRequest(seed uint64, everyColumn bool) Schedule {
 		{Kind: regionLoss, Region: "east", To: "west", Drift: true},
 	}}
 }
+
+func (s Schedule) has(kind string) bool { return len(regionsWith(kind, s.Scenarios)) > 0 }
 
 // regionsWith returns the regions that have a fault of a kind.
 func regionsWith(kind string, faults []Fault) (names []string) {

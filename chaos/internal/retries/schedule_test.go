@@ -78,7 +78,7 @@ func TestEveryDisasterHasASavedSchedule(t *testing.T) {
 
 func TestAPayoutCannotExceedTheEarlierPayments(t *testing.T) {
 	for amount, valid := range map[int64]bool{100: true, 101: false} {
-		p := &player{run: newRun(&proc.Deployment{Regions: [2]*proc.Region{{Accounts: []string{"early"}}, {Accounts: []string{"late"}}}}, Options{})}
+		p := newPlayer(Schedule{}, Setup{Wallets: &proc.Deployment{Regions: [2]*proc.Region{{Accounts: []string{"early"}}, {Accounts: []string{"late"}}}}})
 		committed := []check.Answer{{Value: history.Committed}}
 		p.newPayment("ann", "early", 100).Answers = committed
 		p.newPayment("ann", "early", 20).Answers = []check.Answer{{Value: history.Aborted}}

@@ -17,7 +17,7 @@ var restoreBackup = []string{"DROP DATABASE payments WITH (FORCE)", "ALTER DATAB
 // execute runs statements on a region's server. It retries each, because a killed process's sessions may still be open.
 func (p *player) execute(ctx context.Context, region *proc.Region, statements ...string) error {
 	for _, statement := range statements {
-		if err := within(ctx, p.setup.HangAfter, func() error { return region.Database.Exec(ctx, statement) }); err != nil {
+		if err := p.retry(ctx, func() error { return region.Database.Exec(ctx, statement) }); err != nil {
 			return fmt.Errorf("%s: %w", statement, err)
 		}
 	}
@@ -68,8 +68,7 @@ func (p *player) loseDirectory(ctx context.Context, f Fault, region *proc.Region
 		return err
 	}
 	return p.holdUntilRecovered(ctx, f, "stores-refused.md", func() error {
-		recovery := []string{"region", "recover", f.Region, "--disks-lost", "--confirm-region", f.Region, "--reason", "chaos"}
-		return p.move(ctx, Fault{Region: f.Region}, p.initialSlots(f.Region), append(recovery, moveFlags...)...)
+		return p.recoverRegion(ctx, Fault{Region: f.Region}, "--disks-lost", "--confirm-region", f.Region)
 	})
 }
 
@@ -78,8 +77,8 @@ func (p *player) holdUntilRecovered(ctx context.Context, f Fault, runbook string
 	return p.hold(ctx, f, "problems in region status that name "+runbook, func() (int64, error) { return p.namings(ctx, runbook) }, recovery)
 }
 
-// namings counts how often the status names a runbook.
-func (p *player) namings(ctx context.Context, runbook string) (int64, error) {
-	out, err := p.operate(ctx, nil, "region", "status")
-	return int64(strings.Count(out, runbook)), err
+// namings counts how often the status prints a text.
+func (p *player) namings(ctx context.Context, text string) (int64, error) {
+	out, err := p.output(ctx, "region", "status")
+	return int64(strings.Count(out, text)), err
 }

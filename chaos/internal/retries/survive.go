@@ -47,14 +47,14 @@ func (p *player) survive(ctx context.Context, f Fault, stopClients func()) error
 			return err
 		}
 	}
-	if most, isLimited := f.MostFailovers(); isLimited && p.rate == 0 && p.counted(Failovers) > most { // The benchmark reports a missed target instead.
+	if most, isLimited := f.MostFailovers(); isLimited && p.Rate == 0 && p.counted(Failovers) > most { // The benchmark reports a missed target instead.
 		return &Violation{"no region is failed over without need", fmt.Errorf("%d failovers, want at most %d", p.counted(Failovers), most)}
 	}
 	return nil
 }
 
 func (u *unattended) warmUp(ctx context.Context) error {
-	if u.rate == 0 {
+	if u.Rate == 0 {
 		return u.more(ctx, "the load opens accounts", 2, countOf(accountOpening))
 	}
 	began := time.Now()
@@ -91,7 +91,7 @@ func (u *unattended) strike(ctx context.Context, o outage) error {
 		return err
 	}
 	if len(u.shops)-max(1, len(o.failed)) == 1 {
-		if err := u.awaitRegions(ctx, "status says that a further loss is not survived", func(r survivalStatus) bool { return !r.Survival.Survives }); err != nil {
+		if err := u.awaitRegions(ctx, "status says that a further loss is not survived", func(r regionStatus) bool { return !r.Survival.Survives }); err != nil {
 			return err
 		}
 	}

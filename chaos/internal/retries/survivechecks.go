@@ -22,12 +22,13 @@ import (
 
 const (
 	rightAnswers = "every route gives the right final answer"
+	duringOutage = "during the outage"
 	// unaffordable exceeds any balance that the load's deposits can reach.
 	unaffordable = 2 * proc.Deposit
 )
 
 // accountOpening opens the buyer o.from with o.amount.
-var accountOpening = protocol{"opening", false, (*run).openOrder, deposit.effects}
+var accountOpening = protocol{"opening", false, (*player).openOrder, deposit.effects}
 
 // forEachAccount concurrently uses each buyer and each merchant once. The pairs cover every route between the regions.
 func (p *player) forEachAccount(ctx context.Context, use func(ctx context.Context, buyer, merchant string) error) error {
@@ -39,30 +40,8 @@ func (p *player) forEachAccount(ctx context.Context, use func(ctx context.Contex
 	return group.Wait()
 }
 
-// answerIn repeats an order in one region until it has an outcome.
-func (p *player) answerIn(ctx context.Context, region string, o *order) (value history.Value, _ error) {
-	err := p.await(ctx, rightAnswers, func() (err error) {
-		if value, err = p.attempt(ctx, "during the outage", o, p.indexOf(region), o.send); err != nil {
-			return fmt.Errorf("%s in %s: %w", o.Key, region, err)
-		}
-		return nil
-	})
-	return value, err
-}
-
 func (p *player) requireAnswer(ctx context.Context, region string, o *order, want history.Value) error {
-	got, err := p.answerIn(ctx, region, o)
-	if err == nil && got != want {
-		return &Violation{rightAnswers, fmt.Errorf("%s is %s in %s, want %s", o.Key, got, region, want)}
-	}
-	return err
-}
-
-// addOrder is newOrder for a caller that does not hold mu.
-func (p *player) addOrder(kind protocol, buyer, merchant string, amount int64) *order {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.newOrder(kind, buyer, merchant, amount)
+	return p.expect(ctx, duringOutage, o, p.indexOf(region), o.send, want)
 }
 
 // useEveryRoute sends each kind of request. Only those that depend on another wait for it.
@@ -80,16 +59,16 @@ func (p *player) useEveryRoute(ctx context.Context, region, buyer, merchant stri
 		})
 	}
 	for _, kind := range []protocol{deposit, withdrawal, topUp} {
-		inTurn(history.Committed, p.addOrder(kind, buyer, merchant, amount))
+		inTurn(history.Committed, p.newOrder(kind, buyer, merchant, amount))
 	}
 	for _, kind := range []protocol{payment, withdrawal} {
-		inTurn(history.Aborted, p.addOrder(kind, buyer, merchant, unaffordable))
+		inTurn(history.Aborted, p.newOrder(kind, buyer, merchant, unaffordable))
 	}
 	opened := p.newOpening(slot.Of(buyer) % len(p.shops))
-	inTurn(history.Committed, opened, p.addOrder(bill, opened.from, merchant, opened.amount))
+	inTurn(history.Committed, opened, p.newOrder(bill, opened.from, merchant, opened.amount))
 	routes.Go(func() error {
 		return p.await(ctx, "an article is sold by card", func() error { // A reservation can expire on a slow machine.
-			value, err := p.answerIn(ctx, region, p.addOrder(cardSale, buyer, merchant, amount))
+			value, err := p.awaitOutcome(ctx, duringOutage, p.newOrder(cardSale, buyer, merchant, amount), p.indexOf(region), cardSale.send)
 			return errors.Join(err, need(value == history.Committed, "%s has sold nothing", merchant))
 		})
 	})
@@ -98,10 +77,7 @@ func (p *player) useEveryRoute(ctx context.Context, region, buyer, merchant stri
 		if err := p.requireAnswer(ctx, region, paid, history.Committed); err != nil {
 			return err
 		}
-		p.mu.Lock()
-		returns := []*order{p.newReturn(refund, paid, amount), p.newReturn(reversal, paid, amount)}
-		p.mu.Unlock()
-		inTurn(history.Committed, returns...)
+		inTurn(history.Committed, p.newReturn(refund, paid, amount), p.newReturn(reversal, paid, amount))
 		return p.requireReadable(ctx, region, paid)
 	})
 	return routes.Wait()
@@ -119,20 +95,14 @@ func (p *player) requireReadable(ctx context.Context, region string, paid *order
 	return &Violation{rightAnswers, fmt.Errorf("reading %s in %s returns %d", paid.Key, region, status)}
 }
 
-func (r *run) openOrder(ctx context.Context, o *order, region int) (history.Value, error) {
-	return r.postToShop(ctx, o, r.shopURL(region)+"/accounts", checkout.Account{Kind: "buyer", ID: o.from, Balance: o.amount})
+func (p *player) openOrder(ctx context.Context, o *order, region int) (history.Value, error) {
+	return p.postToShop(ctx, o, p.shopURL(region)+"/accounts", checkout.Account{Kind: "buyer", ID: o.from, Balance: o.amount})
 }
 
 // newOpening makes the opening of a buyer in one of a region's initial slots.
 func (p *player) newOpening(region int) *order {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	for n := 0; ; n++ {
-		if id := fmt.Sprint("new", len(p.orders), "x", n); slot.Of(id)%len(p.shops) == region {
-			checkout.Account{Kind: "buyer", ID: id}.AddOpening(p.opening)
-			return p.newOrder(accountOpening, id, id, 100+int64(n%2)) // The amount selects the first region to be asked.
-		}
-	}
+	id := p.expectBuyer(region, 0)
+	return p.newOrder(accountOpening, id, id, 100+int64(slot.Of(id)/len(p.shops)%2)) // The amount selects the first region to be asked.
 }
 
 // openBuyers is a client that opens buyers. Each spends its whole balance.
@@ -140,7 +110,7 @@ func (p *player) openBuyers(ctx context.Context) {
 	for n, merchants := 0, p.accounts(); ctx.Err() == nil; n++ {
 		if o := p.newOpening(n % len(p.shops)); p.sendUntilAnswered(ctx, o) == history.Committed {
 			p.count(countOf(accountOpening))
-			p.sendUntilAnswered(ctx, p.addOrder(bill, o.from, merchants[n%len(merchants)], o.amount))
+			p.sendUntilAnswered(ctx, p.newOrder(bill, o.from, merchants[n%len(merchants)], o.amount))
 		}
 	}
 }
@@ -150,7 +120,7 @@ func (p *player) openBuyers(ctx context.Context) {
 func (p *player) compareSurvivor(ctx context.Context, region string) error {
 	for _, o := range p.orders {
 		if !slices.ContainsFunc(o.Answers, func(a check.Answer) bool { return a.Value != history.None }) {
-			if _, err := p.answerIn(ctx, region, o); err != nil {
+			if _, err := p.awaitOutcome(ctx, duringOutage, o, p.indexOf(region), o.send); err != nil {
 				return err
 			}
 		}
@@ -164,7 +134,7 @@ func (p *player) compareSurvivor(ctx context.Context, region string) error {
 	e.Balances[region] = all
 	if err := p.await(ctx, "the survivor's balances, books and messages match the clients' answers", func() error {
 		clear(all)
-		if err := errors.Join(p.addShopBalances(ctx, i, all), p.addBooks(ctx, i, all)); err != nil {
+		if err := p.addMoney(ctx, i, all); err != nil {
 			return err
 		}
 		money := e.Check()
@@ -177,7 +147,7 @@ func (p *player) compareSurvivor(ctx context.Context, region string) error {
 	}
 	for _, home := range p.d.All() {
 		merchant := home.Accounts[p.payoutRounds]
-		o := p.addOrder(payout, merchant, merchant, 0)
+		o := p.newOrder(payout, merchant, merchant, 0)
 		if err := p.requireAnswer(ctx, region, o, history.Committed); err != nil {
 			return err
 		}
@@ -214,7 +184,7 @@ func (p *player) requireUnavailable(ctx context.Context, region, sample string) 
 	var answered error
 	err := p.await(ctx, expected, func() error {
 		o := p.newPayment(account, account, 100)
-		value, err := o.send(p.run, ctx, o, i) // The 503 may take longer than answerLimit.
+		value, err := o.send(p, ctx, o, i) // The 503 may take longer than answerLimit.
 		if err == nil {
 			answered = &Violation{expected, fmt.Errorf("%s is %s in %s", o.Key, value, region)}
 			return nil

@@ -156,7 +156,7 @@ func (p *player) restartOnBackup(ctx context.Context, region *proc.Region) error
 }
 
 func (p *player) terminate(ctx context.Context, node *proc.Node) error {
-	ctx, cancel := context.WithTimeout(ctx, p.setup.HangAfter)
+	ctx, cancel := context.WithTimeout(ctx, p.HangAfter)
 	defer cancel()
 	if err := node.Terminate(ctx); err != nil {
 		return &Violation{node.Name + " stops on SIGTERM", err}

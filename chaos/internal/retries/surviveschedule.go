@@ -93,7 +93,7 @@ func worksWith(outage string, regions int) bool {
 }
 
 // Survives reports whether the coordinators run with --survive region.
-func (s Schedule) Survives() bool { return len(regionsWith(survive, s.Scenarios)) > 0 }
+func (s Schedule) Survives() bool { return s.has(survive) }
 
 func (s Schedule) needsParticipantLinks() bool {
 	return s.RoundTripMillis > 0 || slices.ContainsFunc(s.Scenarios, func(f Fault) bool { return slices.Contains(networkOutages, f.Outage) })

@@ -205,9 +205,9 @@ func (u *unattended) overload(ctx context.Context) error {
 	loadCtx, cancel := context.WithTimeout(ctx, u.duration())
 	defer cancel()
 	u.recorder.Inject(overloadOutage)
-	u.offer(loadCtx, OverloadFactor*u.rate, OverloadFactor*MostInFlight)
+	u.offer(loadCtx, OverloadFactor*u.Rate, OverloadFactor*MostInFlight)
 	u.recorder.Heal(overloadOutage)
-	u.effect("%d payments a second were offered for %v", OverloadFactor*u.rate, u.duration())
+	u.effect("%d payments a second were offered for %v", OverloadFactor*u.Rate, u.duration())
 	u.stopClients = u.startClients(ctx)
 	return u.awaitProtected(ctx)
 }

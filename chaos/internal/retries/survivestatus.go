@@ -25,8 +25,8 @@ const (
 	Promotions = "promotions from the arbiter"
 )
 
-// survivalStatus is a region's entry in the output of region status.
-type survivalStatus struct {
+// regionStatus is a region's entry in the output of region status.
+type regionStatus struct {
 	Region   string
 	Slots    map[slot.Status]int
 	Survival struct {
@@ -36,14 +36,13 @@ type survivalStatus struct {
 	}
 }
 
-func (p *player) awaitRegions(ctx context.Context, expected string, holds func(survivalStatus) bool) error {
+func (p *player) awaitRegions(ctx context.Context, expected string, holds func(regionStatus) bool) error {
 	return p.await(ctx, expected, func() error {
-		out, err := p.operate(ctx, nil, "region", "status", "-o", "json")
-		var regions []survivalStatus
-		if err := errors.Join(err, json.NewDecoder(strings.NewReader(out)).Decode(&regions)); err != nil {
+		var regions []regionStatus
+		if err := p.decode(ctx, &regions, "region", "status"); err != nil {
 			return err
 		}
-		if len(regions) > 0 && !slices.ContainsFunc(regions, func(r survivalStatus) bool { return !holds(r) }) {
+		if len(regions) > 0 && !slices.ContainsFunc(regions, func(r regionStatus) bool { return !holds(r) }) {
 			return nil
 		}
 		return errors.Join(fmt.Errorf("status has %+v", regions), bench.Sleep(ctx, 2*time.Second)) // Each reading starts a process.
@@ -51,7 +50,7 @@ func (p *player) awaitRegions(ctx context.Context, expected string, holds func(s
 }
 
 func (p *player) awaitArbiter(ctx context.Context, expected string, holds func(proc.Survival) bool) (proc.Survival, error) {
-	s, err := p.d.AwaitSurvival(ctx, p.setup.HangAfter, holds)
+	s, err := p.d.AwaitSurvival(ctx, p.HangAfter, holds)
 	if err != nil {
 		return s, &Violation{expected, err}
 	}
@@ -66,14 +65,14 @@ func (p *player) awaitProtected(ctx context.Context) error {
 	}); err != nil {
 		return err
 	}
-	return p.awaitRegions(ctx, "status says that the deployment survives a region", func(r survivalStatus) bool { return r.Survival.Survives })
+	return p.awaitRegions(ctx, "status says that the deployment survives a region", func(r regionStatus) bool { return r.Survival.Survives })
 }
 
 // countSteps adds the steps since its previous call to the scenario's counts.
 func (p *player) countSteps(ctx context.Context) error {
 	var total map[string]int64
 	if err := p.await(ctx, "the history is intact", func() error {
-		out, err := p.operate(ctx, nil, "region", "history", "-o", "json")
+		out, err := p.output(ctx, "region", "history", "-o", "json")
 		if err == nil {
 			total, err = stepsIn(out)
 		}

@@ -28,7 +28,7 @@ func (p *player) sweep(ctx context.Context, f Fault) (err error) {
 	}); err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, writeJSON(filepath.Join(p.setup.Out, "drift.json"), d.samples)) }()
+	defer func() { err = errors.Join(err, writeJSON(filepath.Join(p.Out, "drift.json"), d.samples)) }()
 	if err := d.alterRows(ctx, p.Seed, f.EveryColumn); err != nil {
 		return err
 	}
@@ -54,7 +54,7 @@ func (p *player) sweep(ctx context.Context, f Fault) (err error) {
 
 // scan runs drift run or drift verify. It returns the printed findings even if the command fails.
 func (p *player) scan(ctx context.Context, command string) (found []finding, _ error) {
-	out, err := p.operate(ctx, nil, append([]string{"drift", command, "-o", "json"}, scanAll...)...)
+	out, err := p.output(ctx, append([]string{"drift", command, "-o", "json"}, scanAll...)...)
 	for line := range strings.Lines(out) {
 		if strings.HasPrefix(line, "{") {
 			found = append(found, finding{})

@@ -20,20 +20,20 @@ import (
 
 const ownersEvery = 500 * time.Millisecond
 
-// followOwners keeps r.owners current. While the arbiter does not answer, the last reading applies.
-func (r *run) followOwners(ctx context.Context, say func(string, ...any)) (stop func()) {
+// followOwners keeps p.owners current. While the arbiter does not answer, the last reading applies.
+func (p *player) followOwners(ctx context.Context) (stop func()) {
 	var poll arbiter.OwnersPoll
 	failing := false
 	read := func(ctx context.Context) {
-		err := r.d.AskArbiter(ctx, func(ctx context.Context, a *arbiter.Arbiter) error {
+		err := p.d.AskArbiter(ctx, func(ctx context.Context, a *arbiter.Arbiter) error {
 			owners, err := poll.Read(ctx, a)
 			if err == nil {
-				r.owners.Store(owners)
+				p.owners.Store(owners)
 			}
 			return err
 		})
 		if err != nil && !failing && ctx.Err() == nil {
-			say("requests are recorded with their accounts' last known homes: %v", err)
+			p.say("requests are recorded with their accounts' last known homes: %v", err)
 		}
 		failing = err != nil
 	}
@@ -46,8 +46,8 @@ func (r *run) followOwners(ctx context.Context, say func(string, ...any)) (stop 
 }
 
 // homes returns the regions that own an order's accounts now. It returns "" for an account that the order does not use.
-func (r *run) homes(o *order) (from, to string) {
-	owners := r.owners.Load()
+func (p *player) homes(o *order) (from, to string) {
+	owners := p.owners.Load()
 	if owners == nil {
 		return "", ""
 	}
@@ -63,12 +63,12 @@ func (r *run) homes(o *order) (from, to string) {
 
 // measure counts an order's latest attempt for availability, unless the suite has cancelled it by ending ctx.
 // Repeats of an answered request do not count either: they are quick, so they would hide that other clients get no answer.
-func (r *run) measure(ctx context.Context, o *order) {
+func (p *player) measure(ctx context.Context, o *order) {
 	last := len(o.Answers) - 1
 	hasOutcome := func(a check.Answer) bool { return a.Value != history.None }
 	if ctx.Err() == nil && !slices.ContainsFunc(o.Answers[:last], hasOutcome) {
 		o.Answers[last].Measured = true
-		r.recorder.Add(o.Key, o.from, o.to, o.Answers[last])
+		p.recorder.Add(o.Key, o.from, o.to, o.Answers[last])
 	}
 }
 
@@ -79,16 +79,16 @@ func (f Fault) label() string {
 }
 
 // recorded returns an outage that records its start and its end.
-func (r *run) recorded(label string, o outage) outage {
+func (p *player) recorded(label string, o outage) outage {
 	fail, heal := o.fail, o.heal
 	o.fail = func() error {
-		r.recorder.Inject(label)
+		p.recorder.Inject(label)
 		return fail()
 	}
 	o.heal = func() error {
 		err := heal()
 		if err == nil {
-			r.recorder.Heal(label)
+			p.recorder.Heal(label)
 		}
 		return err
 	}
@@ -96,15 +96,15 @@ func (r *run) recorded(label string, o outage) outage {
 }
 
 // finishTrace adds the arbiter's moves and findings. A failed scenario may have left no arbiter to ask, which the report then says.
-func (r *run) finishTrace(ctx context.Context) availability.Trace {
-	err := r.d.AskArbiter(ctx, func(ctx context.Context, a *arbiter.Arbiter) error {
+func (p *player) finishTrace(ctx context.Context) availability.Trace {
+	err := p.d.AskArbiter(ctx, func(ctx context.Context, a *arbiter.Arbiter) error {
 		runs, runsErr := (&conduct.Conductor{Arbiter: a}).Runs(ctx)
 		findings, err := reconcile.List(ctx, a)
-		r.recorder.MarkMoves(runs)
-		r.recorder.MarkFindings(findings)
+		p.recorder.MarkMoves(runs)
+		p.recorder.MarkFindings(findings)
 		return errors.Join(runsErr, err)
 	})
-	trace := r.recorder.Trace()
+	trace := p.recorder.Trace()
 	if err != nil {
 		trace.Unmarked = err.Error()
 	}

@@ -15,7 +15,7 @@ import (
 
 func TestAttemptsAreMeasuredUntilTheFirstOutcome(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := &player{run: newRun(&proc.Deployment{Regions: [2]*proc.Region{{Name: "east"}, {Name: "west"}}}, Options{}), began: time.Now()}
+		p := newPlayer(Schedule{}, Setup{Wallets: &proc.Deployment{Regions: [2]*proc.Region{{Name: "east"}, {Name: "west"}}}})
 		p.shops = make([]*proc.Node, 2)
 		var owners slot.Map
 		owners[slot.Of("ann")].Region, owners[slot.Of("bob")].Region = "east", "west"
@@ -23,7 +23,7 @@ func TestAttemptsAreMeasuredUntilTheFirstOutcome(t *testing.T) {
 		p.recorder.Reset()
 
 		o := p.newPayment("ann", "bob", 2)
-		o.send = func(_ *run, _ context.Context, _ *order, region int) (history.Value, error) {
+		o.send = func(_ *player, _ context.Context, _ *order, region int) (history.Value, error) {
 			time.Sleep(100 * time.Millisecond)
 			if region == east {
 				owners[slot.Of("ann")].Region = "west"
@@ -37,7 +37,7 @@ func TestAttemptsAreMeasuredUntilTheFirstOutcome(t *testing.T) {
 		ctx, stopClients := context.WithCancel(t.Context())
 		defer stopClients()
 		cancelled := p.newPayment("ann", "bob", 2)
-		cancelled.send = func(*run, context.Context, *order, int) (history.Value, error) {
+		cancelled.send = func(*player, context.Context, *order, int) (history.Value, error) {
 			stopClients()
 			return history.None, ctx.Err()
 		}

@@ -19,23 +19,23 @@ import (
 const successIsTrue = "no command reports success while money is wrong"
 
 // countWatched counts an attempt for the status watcher.
-func (r *run) countWatched(failed bool) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.watched.Sent++; failed {
-		r.watched.Failed++
+func (p *player) countWatched(failed bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.watched.Sent++; failed {
+		p.watched.Failed++
 	}
 }
 
 // watchStatus runs load with a status watcher. A violation of the watcher comes before the load's error, which it may explain.
-func (r *run) watchStatus(ctx context.Context, load func() error) (summary string, _ error) {
-	r.status = truth.Watch(ctx, r.d, func() truth.Counts {
-		r.mu.Lock()
-		defer r.mu.Unlock()
-		return r.watched
+func (p *player) watchStatus(ctx context.Context, load func() error) (summary string, _ error) {
+	p.status = truth.Watch(ctx, p.d, func() truth.Counts {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		return p.watched
 	})
 	err := load()
-	summary, violation := r.status.Stop()
+	summary, violation := p.status.Stop()
 	if violation != nil && !errors.Is(err, violation) {
 		err = errors.Join(&Violation{truth.Promise, violation}, err)
 	}

@@ -10,7 +10,7 @@ import (
 )
 
 func TestWrongBalancesLeaveOutWhatBackgroundJobsChange(t *testing.T) {
-	p := &player{run: newRun(nil, Options{}), opening: map[string]int64{}}
+	p := newPlayer(Schedule{}, Setup{})
 	p.expectAccount("ann")
 	p.expectAccount("bob")
 	p.newOrder(bill, "ann", "bob", 30).Answers = []check.Answer{{Value: history.Committed}}
