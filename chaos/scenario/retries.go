@@ -8,24 +8,24 @@ import (
 
 	"github.com/lockstep-tx/lockstep/chaos/check"
 	"github.com/lockstep-tx/lockstep/chaos/fault"
-	"github.com/lockstep-tx/lockstep/chaos/internal/retries"
+	"github.com/lockstep-tx/lockstep/chaos/internal/schedules"
 )
 
 // retryScenarios have their own clients and checker, and take the operator's commands from the runbooks.
 func retryScenarios() []Scenario {
-	one := func(id, title string, s *retries.Schedule) Scenario {
+	one := func(id, title string, s *schedules.Schedule) Scenario {
 		return Scenario{ID: "O5-" + id, Title: "clients retry in both regions while the failover runbooks are executed: " + title,
 			Fault: fault.Lost{}, Arms: []string{"I15"}, Lost: true, retries: s}
 	}
-	erased := one("erased", "the failed region's disks are lost", retries.DiskLossRunbooks())
+	erased := one("erased", "the failed region's disks are lost", schedules.DiskLossRunbooks())
 	erased.Files = true
 	return []Scenario{
-		one("block", "--at-risk block", retries.RegionLossRunbooks("block")),
-		one("limit", "--at-risk limit", retries.RegionLossRunbooks("limit --cap 200")),
-		one("allow", "--at-risk allow", retries.RegionLossRunbooks("allow")),
+		one("block", "--at-risk block", schedules.RegionLossRunbooks("block")),
+		one("limit", "--at-risk limit", schedules.RegionLossRunbooks("limit --cap 200")),
+		one("allow", "--at-risk allow", schedules.RegionLossRunbooks("allow")),
 		erased,
 		{ID: "O6", Title: "the payment service's handover with a partition and a kill at each step, late tries, and a replica that differs",
-			Fault: fault.Lost{}, Arms: []string{"I15"}, Lost: true, retries: retries.InterruptedHandovers()},
+			Fault: fault.Lost{}, Arms: []string{"I15"}, Lost: true, retries: schedules.InterruptedHandovers()},
 	}
 }
 
@@ -36,12 +36,12 @@ func (r *running) playRetries(ctx context.Context) error {
 	}
 	s := *r.s.retries
 	s.Seed, s.Brief = r.o.Seed, r.o.Brief
-	setup := retries.Setup{Wallets: r.d, Dir: r.dir, Out: r.o.Dir, HangAfter: time.Minute,
+	setup := schedules.Setup{Wallets: r.d, Dir: r.dir, Out: r.o.Dir, HangAfter: time.Minute,
 		Say: func(format string, args ...any) { r.o.Say(r.s.ID+","+format, args...) }}
 	isComplete := false
-	err := retries.Play(ctx, s, setup, func(o retries.Outcome) {
+	err := schedules.Play(ctx, s, setup, func(o schedules.Outcome) {
 		r.res.Record(o)
-		isComplete = o.Err == nil || errors.Is(o.Err, retries.ErrNoEffect)
+		isComplete = o.Err == nil || errors.Is(o.Err, schedules.ErrNoEffect)
 	})
 	if err != nil || !isComplete { // A region may still be down.
 		return err
@@ -50,16 +50,16 @@ func (r *running) playRetries(ctx context.Context) error {
 }
 
 // Record fills in the result from a scenario of a schedule. Settle then gives the verdict.
-func (r *Result) Record(o retries.Outcome) {
+func (r *Result) Record(o schedules.Outcome) {
 	r.Checks = o.Checks
 	r.Seconds = o.Seconds
 	r.Effective = fault.Evidence{What: strings.Join(o.Effects, "; "), Counts: o.Counts}
 	r.Recovered = fault.Evidence{What: o.Compared}
-	r.InFlight, r.Ops, r.Unknown = o.InFlight, int(o.Counts[retries.Attempts]), int(o.Counts[retries.Unanswered])
+	r.InFlight, r.Ops, r.Unknown = o.InFlight, int(o.Counts[schedules.Attempts]), int(o.Counts[schedules.Unanswered])
 	r.Measure(o.Trace)
-	if v, ok := errors.AsType[*retries.Violation](o.Err); ok {
+	if v, ok := errors.AsType[*schedules.Violation](o.Err); ok {
 		r.Checks = append(r.Checks, check.Broken(v.Expected, v.Err))
-	} else if errors.Is(o.Err, retries.ErrNoEffect) {
+	} else if errors.Is(o.Err, schedules.ErrNoEffect) {
 		r.inconclusive("%v", o.Err)
 	} else if o.Err != nil {
 		r.Harness = o.Err.Error()

@@ -15,7 +15,7 @@ import (
 	"github.com/lockstep-tx/lockstep/chaos/check"
 	"github.com/lockstep-tx/lockstep/chaos/fault"
 	"github.com/lockstep-tx/lockstep/chaos/history"
-	"github.com/lockstep-tx/lockstep/chaos/internal/retries"
+	"github.com/lockstep-tx/lockstep/chaos/internal/schedules"
 	"github.com/lockstep-tx/lockstep/chaos/proc"
 )
 
@@ -73,7 +73,7 @@ type Scenario struct {
 	Syncs bool
 
 	// retries replaces the load, the fault and the checkers with those of a schedule.
-	retries *retries.Schedule
+	retries *schedules.Schedule
 	// isCareless replaces them with those of package careless.
 	isCareless bool
 }

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/chaos/internal/bench"
-	"github.com/lockstep-tx/lockstep/chaos/internal/retries"
+	"github.com/lockstep-tx/lockstep/chaos/internal/schedules"
 	"github.com/lockstep-tx/lockstep/chaos/proc"
 )
 
@@ -64,7 +64,7 @@ func (c *surviveCmd) Run(ctx context.Context, shared *common) (failures error) {
 	}
 	fmt.Printf("%s with a member at each of three sites; %s\n", proc.LinkedTopology, strings.Join(proc.SurviveFlags, " "))
 	fmt.Printf("round trip %v; %d payments offered a second, at most %d in flight (both times %d in the overload); long rows last %v\n",
-		c.RoundTrip, c.Rate, retries.MostInFlight, retries.OverloadFactor, c.LongRows)
+		c.RoundTrip, c.Rate, schedules.MostInFlight, schedules.OverloadFactor, c.LongRows)
 	for _, row := range survivalRows {
 		if ctx.Err() != nil || len(c.Rows) > 0 && !slices.Contains(c.Rows, row.name) {
 			continue
@@ -78,13 +78,13 @@ func (c *surviveCmd) Run(ctx context.Context, shared *common) (failures error) {
 	return errors.Join(failures, ctx.Err())
 }
 
-func (c *surviveCmd) schedule(row survivalRow) retries.Schedule {
+func (c *surviveCmd) schedule(row survivalRow) schedules.Schedule {
 	region, peer := "east", "west"
 	outage, isSwapped := strings.CutSuffix(row.name, "-back")
 	if isSwapped {
 		region, peer = peer, region
 	}
-	s := retries.OneOutage(1, outage, region, peer)
+	s := schedules.OneOutage(1, outage, region, peer)
 	s.Rate, s.RoundTripMillis = c.Rate, int(c.RoundTrip.Milliseconds())
 	if outage == "flapping" || outage == "overload" {
 		s.Scenarios[0].Seconds = int(c.LongRows.Seconds())
@@ -97,14 +97,14 @@ func (c *surviveCmd) measure(ctx context.Context, shared *common, row survivalRo
 	if err != nil {
 		return err
 	}
-	setup := retries.Setup{Out: dir, Bin: shared.Bin, Devctl: shared.Devctl, KafkaLibs: proc.KafkaLibs(), HangAfter: c.HangAfter,
+	setup := schedules.Setup{Out: dir, Bin: shared.Bin, Devctl: shared.Devctl, KafkaLibs: proc.KafkaLibs(), HangAfter: c.HangAfter,
 		Say: func(format string, args ...any) {
 			if c.Verbose {
 				fmt.Printf(format+"\n", args...)
 			}
 		}}
 	var failure error
-	err = retries.Play(ctx, c.schedule(row), setup, func(o retries.Outcome) {
+	err = schedules.Play(ctx, c.schedule(row), setup, func(o schedules.Outcome) {
 		failure = o.Err
 		row.report(&shared.targets, o)
 	})
@@ -116,7 +116,7 @@ func (c *surviveCmd) measure(ctx context.Context, shared *common, row survivalRo
 }
 
 // report judges no target of a row that has failed, because its figures are incomplete.
-func (row survivalRow) report(targets *bench.Targets, o retries.Outcome) {
+func (row survivalRow) report(targets *bench.Targets, o schedules.Outcome) {
 	figure := func(what, format string, got, most float64, hasTarget bool) {
 		if !hasTarget || o.Err != nil {
 			fmt.Printf("  %-60s %s\n", what, fmt.Sprintf(format, got))
@@ -144,7 +144,7 @@ func (row survivalRow) report(targets *bench.Targets, o retries.Outcome) {
 	duration("longest wait of a payment during rejoin and failback", m.Load.LongestWait, rejoinWaitTarget)
 	if o.Err == nil {
 		most, isLimited := o.Fault.MostFailovers()
-		figure("failovers", "%.0f", float64(o.Counts[retries.Failovers]), float64(most), isLimited)
+		figure("failovers", "%.0f", float64(o.Counts[schedules.Failovers]), float64(most), isLimited)
 		figure("lost acknowledged requests (all balances match the answers)", "%.0f", 0, 0, true)
 	}
 }

@@ -9,7 +9,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/lockstep-tx/lockstep/chaos/internal/retries"
+	"github.com/lockstep-tx/lockstep/chaos/internal/schedules"
 	"github.com/lockstep-tx/lockstep/chaos/proc"
 	"github.com/lockstep-tx/lockstep/chaos/report"
 	"github.com/lockstep-tx/lockstep/chaos/scenario"
@@ -51,7 +51,7 @@ func (c *exploreCmd) Run(ctx context.Context, out io.Writer) error {
 	}
 }
 
-func (c *exploreCmd) drawer(r *scheduleRunner) func(seed uint64) retries.Schedule {
+func (c *exploreCmd) drawer(r *scheduleRunner) func(seed uint64) schedules.Schedule {
 	noVolumes := volume.Probe()
 	if noVolumes != nil {
 		r.log.Printf("full disks need root, loop devices and ext4, so databases are killed instead: %v", noVolumes)
@@ -60,11 +60,11 @@ func (c *exploreCmd) drawer(r *scheduleRunner) func(seed uint64) retries.Schedul
 	if noClocks != nil {
 		r.log.Printf("no schedule has a wrong clock: %v", noClocks)
 	}
-	return func(seed uint64) retries.Schedule {
+	return func(seed uint64) schedules.Schedule {
 		if c.Survive != "" {
-			return retries.DrawSurvival(seed).WithRoutineWork(noVolumes == nil, noClocks == nil)
+			return schedules.DrawSurvival(seed).WithRoutineWork(noVolumes == nil, noClocks == nil)
 		}
-		return retries.Draw(seed, noVolumes == nil).WithRoutineWork(noVolumes == nil, noClocks == nil)
+		return schedules.Draw(seed, noVolumes == nil).WithRoutineWork(noVolumes == nil, noClocks == nil)
 	}
 }
 
@@ -81,11 +81,11 @@ func firstFailure(results []scenario.Result) (int, string) {
 }
 
 // shrink saves the smallest schedule that it finds to fail the same check, and finishes the run.
-func (r *scheduleRunner) shrink(ctx context.Context, s retries.Schedule, results []scenario.Result, name string, budget time.Duration, tries int) error {
+func (r *scheduleRunner) shrink(ctx context.Context, s schedules.Schedule, results []scenario.Result, name string, budget time.Duration, tries int) error {
 	last, want := firstFailure(results)
 	s.Scenarios = s.Scenarios[:last+1]
 	runs, end := 0, time.Now().Add(budget)
-	s = retries.Shrink(s, func(smaller retries.Schedule) bool {
+	s = schedules.Shrink(s, func(smaller schedules.Schedule) bool {
 		for try := 0; try < tries && ctx.Err() == nil && time.Now().Before(end); try++ {
 			runs++
 			if _, got := firstFailure(r.play(ctx, smaller, filepath.Join(name, fmt.Sprint("smaller-", runs)))); got == want {
@@ -103,12 +103,12 @@ func (r *scheduleRunner) shrink(ctx context.Context, s retries.Schedule, results
 }
 
 // loadPayments reads a payment schedule. Without --out, the output goes to the directory name beside it.
-func (f realFlags) loadPayments(out io.Writer, path, name string) (*scheduleRunner, retries.Schedule, error) {
-	s, err := retries.LoadSchedule(path)
+func (f realFlags) loadPayments(out io.Writer, path, name string) (*scheduleRunner, schedules.Schedule, error) {
+	s, err := schedules.LoadSchedule(path)
 	if err != nil {
 		return nil, s, usageError{err}
 	}
-	dir := cmp.Or(f.Out, filepath.Join(filepath.Dir(retries.ScheduleFile(path)), name))
+	dir := cmp.Or(f.Out, filepath.Join(filepath.Dir(schedules.ScheduleFile(path)), name))
 	r, err := paymentFlags{Out: dir, Seed: s.Seed, Bin: f.Bin, Devctl: f.Devctl, Env: f.Env, Verbose: true, scheduleFlags: f.scheduleFlags}.runner(out)
 	return r, s, err
 }

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/chaos/check"
-	"github.com/lockstep-tx/lockstep/chaos/internal/retries"
+	"github.com/lockstep-tx/lockstep/chaos/internal/schedules"
 	"github.com/lockstep-tx/lockstep/chaos/proc"
 	"github.com/lockstep-tx/lockstep/chaos/report"
 	"github.com/lockstep-tx/lockstep/chaos/scenario"
@@ -67,8 +67,8 @@ func (f paymentFlags) runner(out io.Writer) (*scheduleRunner, error) {
 }
 
 // play runs a schedule in the directory name under --out.
-func (r *scheduleRunner) play(ctx context.Context, s retries.Schedule, name string) (results []scenario.Result) {
-	setup := retries.Setup{Out: filepath.Join(r.Out, name), Bin: r.Bin, Devctl: r.Devctl, KafkaLibs: r.KafkaLibs, Env: r.Env, HangAfter: r.HangAfter, Say: func(string, ...any) {}}
+func (r *scheduleRunner) play(ctx context.Context, s schedules.Schedule, name string) (results []scenario.Result) {
+	setup := schedules.Setup{Out: filepath.Join(r.Out, name), Bin: r.Bin, Devctl: r.Devctl, KafkaLibs: r.KafkaLibs, Env: r.Env, HangAfter: r.HangAfter, Say: func(string, ...any) {}}
 	if r.Verbose {
 		setup.Say = r.log.Printf
 	}
@@ -80,7 +80,7 @@ func (r *scheduleRunner) play(ctx context.Context, s retries.Schedule, name stri
 		r.print(&res)
 		results = append(results, res)
 	}
-	err := retries.Play(ctx, s, setup, func(o retries.Outcome) {
+	err := schedules.Play(ctx, s, setup, func(o schedules.Outcome) {
 		res := scenario.Result{ID: o.Fault.Kind, Title: o.Fault.String()}
 		res.Record(o)
 		add(res)
@@ -135,13 +135,13 @@ func (c *paymentsCmd) Run(ctx context.Context, out io.Writer) error {
 	if err != nil {
 		return err
 	}
-	play := func(name string, s retries.Schedule) {
-		s.Scenarios = slices.DeleteFunc(s.Scenarios, func(f retries.Fault) bool { return len(c.Scenario) > 0 && !slices.Contains(c.Scenario, f.Kind) })
+	play := func(name string, s schedules.Schedule) {
+		s.Scenarios = slices.DeleteFunc(s.Scenarios, func(f schedules.Fault) bool { return len(c.Scenario) > 0 && !slices.Contains(c.Scenario, f.Kind) })
 		if len(s.Scenarios) > 0 {
 			r.run.Scenarios = append(r.run.Scenarios, r.play(ctx, s, name)...)
 		}
 	}
-	play("payments", retries.PullRequest(r.Seed, c.EveryColumn))
-	play("unattended", retries.Survival(r.Seed))
+	play("payments", schedules.PullRequest(r.Seed, c.EveryColumn))
+	play("unattended", schedules.Survival(r.Seed))
 	return r.finish()
 }

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lockstep-tx/lockstep/chaos/internal/retries"
+	"github.com/lockstep-tx/lockstep/chaos/internal/schedules"
 	"github.com/lockstep-tx/lockstep/chaos/report"
 	"github.com/lockstep-tx/lockstep/chaos/scenario"
 )
@@ -82,7 +82,7 @@ func (r *replayer) once(s *scenario.Schedule) (scenario.Result, error) {
 
 // real makes a run again, some times, and says in how many of them a checker was red.
 func (c *replayCmd) real(ctx context.Context, out io.Writer) error {
-	if retries.IsSchedule(c.Dir) {
+	if schedules.IsSchedule(c.Dir) {
 		return c.payments(ctx, out)
 	}
 	r, s, err := c.replayer(ctx, out, c.Dir, "replay")
@@ -120,7 +120,7 @@ func (c *replayCmd) real(ctx context.Context, out io.Writer) error {
 
 // real makes a run smaller, and writes the schedule of what is left.
 func (c *shrinkCmd) real(ctx context.Context, out io.Writer) error {
-	if retries.IsSchedule(c.Dir) {
+	if schedules.IsSchedule(c.Dir) {
 		return c.payments(ctx, out)
 	}
 	r, s, err := c.replayer(ctx, out, c.Dir, "shrink")

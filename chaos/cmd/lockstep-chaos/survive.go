@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/lockstep-tx/lockstep/chaos/internal/retries"
+	"github.com/lockstep-tx/lockstep/chaos/internal/schedules"
 	"github.com/lockstep-tx/lockstep/chaos/scenario"
 )
 
@@ -22,7 +22,7 @@ func (m survivalMode) Validate() error {
 // automaticSteps says what the coordinators have completed in some scenarios.
 func automaticSteps(results []scenario.Result) string {
 	var parts []string
-	for _, name := range []string{retries.Failovers, retries.Rejoins, retries.Promotions} {
+	for _, name := range []string{schedules.Failovers, schedules.Rejoins, schedules.Promotions} {
 		var n int64
 		for _, res := range results {
 			n += res.Effective.Counts[name]

@@ -1,0 +1,165 @@
+package schedules
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/chaos/history"
+	"github.com/lockstep-tx/lockstep/chaos/internal/bench"
+	"github.com/lockstep-tx/lockstep/chaos/proc"
+)
+
+// This file has the steps of a scenario under lockstep serve --survive region. Its only commands are reads.
+
+// Measures are the figures of a survive scenario. A duration is the longest of its kind, or 0 if there was none.
+type Measures struct {
+	// EveryAccount is the time from a fault until every account had paid. EveryRoute lasts until each had then used every route.
+	// If the fault must stop all payments, both start when the failed processes run again.
+	EveryAccount, EveryRoute time.Duration
+	// Rejoin is the time from a region's return until the deployment was protected again.
+	Rejoin time.Duration
+	// Probe is the time that the requests of EveryRoute take without a fault. It and Load require Schedule.Rate.
+	Probe time.Duration
+	Load  LoadMeasures
+}
+
+// unattended is a survive scenario in progress.
+type unattended struct {
+	*player
+	Fault
+	stopClients func()
+	// out and survivor are the regions of the latest failover.
+	out, survivor string
+}
+
+// survive plays a scenario. stopClients ends the running load.
+func (p *player) survive(ctx context.Context, f Fault, stopClients func()) error {
+	u := &unattended{player: p, Fault: f, stopClients: stopClients}
+	defer func() {
+		u.stopClients()
+		p.outcome.Measures.Load = p.meter.take()
+	}()
+	for _, step := range []func(context.Context) error{u.warmUp, u.playOutage, p.everyRoutePays, p.countSteps} {
+		if err := step(ctx); err != nil {
+			return err
+		}
+	}
+	if most, isLimited := f.MostFailovers(); isLimited && p.Rate == 0 && p.counted(Failovers) > most { // The benchmark reports a missed target instead.
+		return &Violation{"no region is failed over without need", fmt.Errorf("%d failovers, want at most %d", p.counted(Failovers), most)}
+	}
+	return nil
+}
+
+func (u *unattended) warmUp(ctx context.Context) error {
+	if u.Rate == 0 {
+		return u.more(ctx, "the load opens accounts", 2, countOf(accountOpening))
+	}
+	began := time.Now()
+	err := u.probe(ctx, cmp.Or(u.To, u.Region), began)
+	u.outcome.Measures = Measures{Probe: time.Since(began)}
+	return err
+}
+
+// lose starts an outage of a region, and returns its end once the survivor has passed all checks.
+func (u *unattended) lose(ctx context.Context, kind, region string) (heal func() error, _ error) {
+	o, err := u.planOutage(ctx, kind, region, u.To)
+	if err != nil {
+		return nil, err
+	}
+	return o.heal, u.strike(ctx, o)
+}
+
+// strike starts a prepared outage, and checks the survivor.
+func (u *unattended) strike(ctx context.Context, o outage) error {
+	u.meter.watchWaits(false)
+	began := time.Now()
+	if err := o.fail(); err != nil {
+		return err
+	}
+	u.say("the outage has begun")
+	if err := u.awaitSurvivor(ctx, o); err != nil {
+		return err
+	}
+	u.effect("%s was out after %.1f s", u.out, time.Since(began).Seconds())
+	if err := u.probe(ctx, u.survivor, began); err != nil {
+		return err
+	}
+	if err := u.requireHeadline(ctx); err != nil {
+		return err
+	}
+	if len(u.shops)-max(1, len(o.failed)) == 1 {
+		if err := u.awaitRegions(ctx, "status says that a further loss is not survived", func(r regionStatus) bool { return !r.Survival.Survives }); err != nil {
+			return err
+		}
+	}
+	if err := bench.Sleep(ctx, time.Duration(u.Seconds)*time.Second-time.Since(began)); err != nil {
+		return err
+	}
+	u.stopClients()
+	u.recorder.Step("clients paused: the suite compares the money")
+	if err := u.compareSurvivor(ctx, u.survivor); err != nil {
+		return err
+	}
+	if slices.Contains(expiredOutages, u.Outage) {
+		if err := bench.Sleep(ctx, 2*u.keepFinished+5*time.Second); err != nil { // The journal is trimmed at least once per retention.
+			return err
+		}
+	}
+	u.stopClients = u.startClients(ctx)
+	return nil
+}
+
+// awaitSurvivor sets out and survivor. The first current region takes the slots.
+func (u *unattended) awaitSurvivor(ctx context.Context, o outage) error {
+	suspects := slices.Concat(o.failed, o.ends)
+	s, err := u.awaitArbiter(ctx, "the failed region is put out, and another is current", func(s proc.Survival) bool {
+		return slices.ContainsFunc(suspects, s.IsOut) && !slices.ContainsFunc(o.failed, s.IsCurrent) && slices.ContainsFunc(regionNames, s.IsCurrent)
+	})
+	if err != nil {
+		return err
+	}
+	u.out = suspects[slices.IndexFunc(suspects, s.IsOut)]
+	u.survivor = regionNames[slices.IndexFunc(regionNames, s.IsCurrent)]
+	return nil
+}
+
+// probe measures when a region has served every route for every account.
+func (u *unattended) probe(ctx context.Context, region string, since time.Time) error {
+	if err := u.forEachAccount(ctx, func(ctx context.Context, buyer, merchant string) error {
+		return u.requireAnswer(ctx, region, u.newPayment(buyer, merchant, 100), history.Committed)
+	}); err != nil {
+		return err
+	}
+	allPaid := time.Since(since)
+	if _, err := u.awaitArbiter(ctx, "the current regions take all slots without a command", proc.Survival.ServesAllSlots); err != nil {
+		return err
+	}
+	if err := u.forEachAccount(ctx, func(ctx context.Context, buyer, merchant string) error {
+		return u.useEveryRoute(ctx, region, buyer, merchant)
+	}); err != nil {
+		return err
+	}
+	m := &u.outcome.Measures
+	m.EveryAccount, m.EveryRoute = max(m.EveryAccount, allPaid), max(m.EveryRoute, time.Since(since))
+	u.effect("in %s, every account had paid after %.1f s, and had used every route after %.1f s", region, allPaid.Seconds(), time.Since(since).Seconds())
+	return nil
+}
+
+// rejoin ends an outage, and waits for the recovery and the failback.
+func (u *unattended) rejoin(ctx context.Context, heal func() error) error {
+	u.meter.watchWaits(true)
+	if err := heal(); err != nil {
+		return err
+	}
+	healed := time.Now()
+	u.say("the outage has ended")
+	if err := u.awaitProtected(ctx); err != nil {
+		return err
+	}
+	u.outcome.Measures.Rejoin = max(u.outcome.Measures.Rejoin, time.Since(healed))
+	u.effect("the deployment was protected again %.1f s after the return", time.Since(healed).Seconds())
+	return nil
+}

@@ -1,0 +1,132 @@
+package schedules
+
+import (
+	"cmp"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+)
+
+// This file names, validates and draws the schedules of --survive region.
+
+// The values of Fault.Outage. docs/reference/chaos-scenarios.md describes them.
+const (
+	killOutage           = "kill"
+	freezeOutage         = "freeze"
+	isolationOutage      = "isolation"
+	databaseOutage       = "database"
+	linkOutage           = "link"
+	oneWayOutage         = "one-way-link"
+	grpcPortOutage       = "grpc-port"
+	servicePortOutage    = "participant-port"
+	disksOutage          = "disks"
+	oldDisksOutage       = "old-disks"
+	unreplicatedOutage   = "unreplicated"
+	expiredOutage        = "expired"
+	expiredDisksOutage   = "expired-disks"
+	successiveOutage     = "after-rejoin"
+	failbackTargetOutage = "failback-target"
+	failbackSourceOutage = "failback-source"
+	promotionOutage      = "promotion"
+	outdatedOutage       = "outdated"
+	majorityOutage       = "no-majority"
+	restartOutage        = "rolling-restart"
+	flappingOutage       = "flapping"
+	overloadOutage       = "overload"
+	doubleOutage         = "two-regions"
+)
+
+var (
+	// singleOutages take one region out once.
+	singleOutages = []string{killOutage, freezeOutage, isolationOutage, databaseOutage, linkOutage, oneWayOutage, disksOutage, oldDisksOutage, unreplicatedOutage,
+		grpcPortOutage, servicePortOutage}
+	// drawnOutages begin the schedules of DrawSurvival.
+	drawnOutages = slices.Concat([]string{promotionOutage, doubleOutage, failbackSourceOutage, outdatedOutage, failbackTargetOutage,
+		majorityOutage, successiveOutage, restartOutage, flappingOutage}, expiredOutages, singleOutages)
+	expiredOutages  = []string{expiredOutage, expiredDisksOutage}
+	survivedOutages = slices.Concat(drawnOutages, []string{overloadOutage})
+	networkOutages  = []string{isolationOutage, linkOutage, oneWayOutage, servicePortOutage, promotionOutage, outdatedOutage, flappingOutage}
+	// requiredRegions has the outages that work with only one number of regions.
+	requiredRegions = map[string]int{promotionOutage: 2, outdatedOutage: 2, doubleOutage: 3}
+)
+
+// MostFailovers returns the number of failovers that the outage may cause, if there is a limit.
+func (f Fault) MostFailovers() (n int64, isLimited bool) {
+	n, isLimited = map[string]int64{restartOutage: 0, overloadOutage: 0, flappingOutage: 2}[f.Outage]
+	return n, isLimited
+}
+
+// Survival returns the schedule of make chaos in which a region dies and no operator acts.
+func Survival(seed uint64) Schedule {
+	return OneOutage(seed, "", regionNames[seed%2], regionNames[1-seed%2])
+}
+
+// OneOutage returns a schedule on two regions, with the settings that its outage requires.
+func OneOutage(seed uint64, outage, region, to string) Schedule {
+	s := Schedule{Workload: paymentsWorkload, Seed: seed, Regions: 2, AllRequests: true,
+		Scenarios: []Fault{{Kind: survive, Region: region, To: to, Outage: outage}}}
+	if outage == outdatedOutage {
+		s.ArbiterBudgetMib = 1
+	}
+	if slices.Contains(expiredOutages, outage) {
+		s.KeepFinished = "30s"
+	}
+	return s
+}
+
+// DrawSurvival returns a seed's schedule: on two regions if the seed is even, and otherwise on three.
+// Consecutive seeds take turns through drawnOutages. A random single outage of another region follows.
+func DrawSurvival(seed uint64) Schedule {
+	random, regions := rand.New(rand.NewPCG(seed, 0)), 2+int(seed%2)
+	choices := slices.DeleteFunc(slices.Clone(drawnOutages), func(outage string) bool { return !worksWith(outage, regions) })
+	turn := seed/2 + seed%2*4 // The offset keeps neighbouring seeds from drawing the same outage.
+	order := random.Perm(regions)
+	first, second := regionNames[order[0]], regionNames[order[1]]
+	s := OneOutage(seed, choices[turn%uint64(len(choices))], first, second)
+	s.Regions = regions
+	s.Scenarios = append(s.Scenarios, Fault{Kind: survive, Region: second, To: first, Outage: singleOutages[random.IntN(len(singleOutages))]})
+	return s
+}
+
+func worksWith(outage string, regions int) bool {
+	return cmp.Or(requiredRegions[outage], regions) == regions
+}
+
+// Survives reports whether the coordinators run with --survive region.
+func (s Schedule) Survives() bool { return s.has(survive) }
+
+func (s Schedule) needsParticipantLinks() bool {
+	return s.RoundTripMillis > 0 || slices.ContainsFunc(s.Scenarios, func(f Fault) bool { return slices.Contains(networkOutages, f.Outage) })
+}
+
+func (s Schedule) validateSurvival() error {
+	const settings = `"rate", "round_trip_ms" and "arbiter_budget_mib"`
+	switch {
+	case min(s.Rate, s.RoundTripMillis, s.ArbiterBudgetMib) < 0:
+		return fmt.Errorf("%s must not be negative", settings)
+	case !s.Survives():
+		return need(max(s.Rate, s.RoundTripMillis, s.ArbiterBudgetMib) == 0, "%s require %s", settings, survive)
+	case !s.AllRequests:
+		return fmt.Errorf(`%s requires "all_requests"`, survive)
+	}
+	for _, f := range s.Scenarios {
+		switch {
+		case f.isRoutine():
+		case f.Kind != survive || len(f.During) > 0:
+			return fmt.Errorf("%s: %s cannot be combined with other faults than routine work", f, survive)
+		case f.Outage != "" && !slices.Contains(survivedOutages, f.Outage):
+			return fmt.Errorf(`%s: "outage" must be one of %q`, f, survivedOutages)
+		case !worksWith(f.Outage, s.Regions):
+			return fmt.Errorf("%s: it requires %d regions", f, requiredRegions[f.Outage])
+		case f.Outage == outdatedOutage && s.ArbiterBudgetMib == 0:
+			return fmt.Errorf(`%s: it requires "arbiter_budget_mib", such as 1`, f)
+		case f.Outage == promotionOutage && s.ArbiterBudgetMib > 0:
+			return fmt.Errorf(`%s: omit "arbiter_budget_mib", because a trimmed region is not promoted`, f)
+		case slices.Contains(expiredOutages, f.Outage) && s.KeepFinished == "":
+			return fmt.Errorf(`%s: it requires "keep_finished"`, f)
+		case f.Outage == overloadOutage && s.Rate == 0:
+			return fmt.Errorf(`%s: it requires "rate"`, f)
+		}
+	}
+	return nil
+}
