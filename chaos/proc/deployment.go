@@ -226,6 +226,9 @@ func (d *Deployment) start(ctx context.Context, nodes ...*Node) error {
 	return StartAll(ctx, nodes...)
 }
 
+// Node returns a further node, which the caller starts and closes.
+func (d *Deployment) Node(name string, c local.Command) *Node { return d.launcher.Node(name, c) }
+
 // Program is the path of one of this version's programs.
 func (d *Deployment) Program(name string) string { return filepath.Join(d.cfg.Bin, name) }
 

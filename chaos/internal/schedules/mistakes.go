@@ -12,6 +12,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/chaos/proc"
 	process "github.com/lockstep-tx/lockstep/coordinator/bench/proc"
+	"github.com/lockstep-tx/lockstep/deploy/local"
 	"github.com/lockstep-tx/lockstep/region/eventlog"
 )
 
@@ -48,9 +49,8 @@ func (p *player) duplicateCoordinator(ctx context.Context, f Fault, region *proc
 		return err
 	}
 	name := fmt.Sprint("duplicate-", f.Region, "-", len(p.closers))
-	duplicate := proc.NewNode(addrs[0], "", process.Spec{Name: name, Dir: p.Dir, Path: p.d.Program("lockstep"), Env: p.Env, Args: []string{
-		"serve", "--embedded", "--data-dir", filepath.Join(p.Dir, name), "--region", f.Region, "--regions-file", region.File,
-		"--grpc-addr", addrs[0], "--admin-addr", addrs[1], "--http-addr", addrs[2]}})
+	at := local.Addresses{GRPC: addrs[0], Admin: addrs[1], HTTP: addrs[2]}
+	duplicate := p.d.Node(name, local.Embedded(filepath.Join(p.Dir, name), at).InRegion(f.Region, region.File))
 	p.closers = append(p.closers, duplicate.Close)
 	if err := errors.Join(duplicate.Launch(), restartWith(region.Wallet, region.GRPC[0], duplicate.Addr)); err != nil {
 		return err

@@ -14,6 +14,7 @@ import (
 	"github.com/lockstep-tx/lockstep/chaos/internal/checkout"
 	"github.com/lockstep-tx/lockstep/chaos/proc"
 	process "github.com/lockstep-tx/lockstep/coordinator/bench/proc"
+	"github.com/lockstep-tx/lockstep/deploy/local"
 )
 
 // In the payment service, each wallet's id names a buyer, a merchant and that merchant's article.
@@ -54,9 +55,8 @@ func (p *player) startShops(ctx context.Context) error {
 		if err := os.Mkdir(filepath.Join(p.Dir, name), 0o700); err != nil {
 			return err
 		}
-		p.shops[i] = proc.NewNode(addrs[i], "http://"+addrs[i]+"/healthz", process.Spec{Name: name, Dir: p.Dir, Path: p.d.Program("lockstep-participants"),
-			Args: []string{"payments", "--listen", addrs[i], "--gateway-listen", gateways[i], "--signing-key", keyFile,
-				"--db", "sqlite:" + filepath.Join(p.Dir, name), "--coordinator", region.GRPC[0]}})
+		p.shops[i] = p.d.Node(name, local.Participants("payments", "sqlite:"+filepath.Join(p.Dir, name), addrs[i]).
+			With("--gateway-listen", gateways[i], "--signing-key", keyFile, "--coordinator", region.GRPC[0]))
 		p.closers = append(p.closers, p.shops[i].Close)
 		if err := p.shops[i].Start(ctx); err != nil {
 			return err
