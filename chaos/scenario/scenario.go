@@ -15,7 +15,7 @@ import (
 	"github.com/lockstep-tx/lockstep/chaos/check"
 	"github.com/lockstep-tx/lockstep/chaos/fault"
 	"github.com/lockstep-tx/lockstep/chaos/history"
-	"github.com/lockstep-tx/lockstep/chaos/internal/retries"
+	"github.com/lockstep-tx/lockstep/chaos/internal/schedules"
 	"github.com/lockstep-tx/lockstep/chaos/proc"
 )
 
@@ -72,8 +72,8 @@ type Scenario struct {
 	// Syncs has their syncs be such that they can be slowed, and made to fail.
 	Syncs bool
 
-	// retries replaces the load, the fault and the checkers with those of package retries.
-	retries *retries.Options
+	// retries replaces the load, the fault and the checkers with those of a schedule.
+	retries *schedules.Schedule
 	// isCareless replaces them with those of package careless.
 	isCareless bool
 }

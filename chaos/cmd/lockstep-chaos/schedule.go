@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lockstep-tx/lockstep/chaos/internal/retries"
+	"github.com/lockstep-tx/lockstep/chaos/internal/schedules"
 	"github.com/lockstep-tx/lockstep/chaos/report"
 	"github.com/lockstep-tx/lockstep/chaos/scenario"
 )
@@ -44,12 +44,8 @@ func (f realFlags) replayer(ctx context.Context, out io.Writer, path, name strin
 	if err != nil {
 		return nil, nil, usageError{err}
 	}
-	if f.Bin == "" {
-		exe, err := os.Executable()
-		if err != nil {
-			return nil, nil, err
-		}
-		f.Bin = filepath.Dir(exe)
+	if err := defaultBin(&f.Bin); err != nil {
+		return nil, nil, err
 	}
 	if i, err := os.Stat(path); err == nil && !i.IsDir() {
 		path = filepath.Dir(path)
@@ -86,7 +82,7 @@ func (r *replayer) once(s *scenario.Schedule) (scenario.Result, error) {
 
 // real makes a run again, some times, and says in how many of them a checker was red.
 func (c *replayCmd) real(ctx context.Context, out io.Writer) error {
-	if retries.IsSchedule(c.Dir) {
+	if schedules.IsSchedule(c.Dir) {
 		return c.payments(ctx, out)
 	}
 	r, s, err := c.replayer(ctx, out, c.Dir, "replay")
@@ -124,7 +120,7 @@ func (c *replayCmd) real(ctx context.Context, out io.Writer) error {
 
 // real makes a run smaller, and writes the schedule of what is left.
 func (c *shrinkCmd) real(ctx context.Context, out io.Writer) error {
-	if retries.IsSchedule(c.Dir) {
+	if schedules.IsSchedule(c.Dir) {
 		return c.payments(ctx, out)
 	}
 	r, s, err := c.replayer(ctx, out, c.Dir, "shrink")
