@@ -150,10 +150,10 @@ const First = i.First
 	record := func(public string, edits ...string) baseline {
 		base, edit := baseline(t.TempDir()), strings.NewReplacer(edits...).Replace
 		writeFiles(t, base.source(), map[string]string{
-			"go.mod":          goMod,
-			"internal/i/i.go": edit("package i\n" + declarations),
-			"a/a.go":          edit("package a\n" + public + "func Takes(Class) {}\n"),
-			"b/b.go":          edit("package b\nimport \"example.test/m/a\"\nfunc Elsewhere(a.Class) {}\n"),
+			"go.mod":                goMod,
+			edit("internal/i/i.go"): edit("package i\n" + declarations),
+			"a/a.go":                edit("package a\n" + public + "func Takes(Class) {}\n"),
+			"b/b.go":                edit("package b\nimport \"example.test/m/a\"\nfunc Elsewhere(a.Class) {}\n"),
 		})
 		if err := writeAPI(t.Context(), base.source(), base.api()); err != nil {
 			t.Fatal(err)
@@ -166,9 +166,10 @@ const First = i.First
 	got, err := apiChanges(t.Context(), unmoved, moved.api())
 	wantFindings(t, got, err)
 	for name, pair := range map[string][2]baseline{
-		"unmoved":                  {unmoved, record(declarations, breaks...)},
-		"moved since the release":  {unmoved, movedAndBroken},
-		"moved before the release": {moved, movedAndBroken},
+		"unmoved":                   {unmoved, record(declarations, breaks...)},
+		"moved since the release":   {unmoved, movedAndBroken},
+		"moved to a public package": {unmoved, record(aliases, append(breaks, "internal/", "public/")...)},
+		"moved before the release":  {moved, movedAndBroken},
 	} {
 		t.Run(name, func(t *testing.T) {
 			got, err := apiChanges(t.Context(), pair[0], pair[1].api())

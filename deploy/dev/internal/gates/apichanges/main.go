@@ -1,5 +1,5 @@
 // Command apichanges prints the incompatible changes between two files of "apidiff -m -w".
-// Unlike the apidiff command, it follows an exported alias into an internal package, and compares the type that it finds there.
+// Unlike the apidiff command, it follows a released alias into another package, and compares the type that it finds there.
 // It is a separate module so that users' module graphs do not include apidiff.
 package main
 
@@ -28,6 +28,12 @@ func main() {
 	if err := errors.Join(oldErr, currentErr); err != nil {
 		log.Fatal(err)
 	}
+	released := map[string]bool{}
+	for _, name := range exportedTypes(old) {
+		released[fullName(name)] = true
+	}
+	undoMoves(old, released)
+	undoMoves(current, released)
 	if err := apidiff.ModuleChanges(old, current).TextIncompatible(os.Stdout, false); err != nil {
 		log.Fatal(err)
 	}
@@ -55,30 +61,36 @@ func readAPI(file string) (_ *apidiff.Module, err error) {
 		if err != nil {
 			return nil, fmt.Errorf("read %s: %w", file, err)
 		}
-		if pkg.Name() != "main" && !isInternal(pkg) {
+		if pkg.Name() != "main" && !strings.Contains(pkg.Path()+"/", "/internal/") {
 			module.Packages = append(module.Packages, pkg)
 		}
-	}
-	for _, pkg := range module.Packages {
-		adoptAliased(pkg)
 	}
 	return module, nil
 }
 
-// adoptAliased gives each internal type that pkg exports by an alias the package and name of that alias.
+// undoMoves gives the package and name of a released alias to its target, unless the target's own name is released too.
 // apidiff compares a package's own types member by member, but all others only by name.
-func adoptAliased(pkg *types.Package) {
-	for _, name := range pkg.Scope().Names() {
-		alias, ok := pkg.Scope().Lookup(name).(*types.TypeName)
-		if !ok || !alias.Exported() {
+func undoMoves(module *apidiff.Module, released map[string]bool) {
+	for _, alias := range exportedTypes(module) {
+		target, ok := types.Unalias(alias.Type()).(*types.Named)
+		if !ok || target != target.Origin() || target.Obj().Pkg() == nil || !released[fullName(alias)] {
 			continue
 		}
-		if target, ok := types.Unalias(alias.Type()).(*types.Named); ok && target == target.Origin() && isInternal(target.Obj().Pkg()) {
-			*target.Obj() = *types.NewTypeName(alias.Pos(), pkg, name, target)
+		if name := fullName(target.Obj()); !released[name] && strings.HasPrefix(name, module.Path+"/") {
+			*target.Obj() = *types.NewTypeName(alias.Pos(), alias.Pkg(), alias.Name(), target)
 		}
 	}
 }
 
-func isInternal(pkg *types.Package) bool {
-	return pkg != nil && strings.Contains(pkg.Path()+"/", "/internal/")
+func exportedTypes(module *apidiff.Module) (all []*types.TypeName) {
+	for _, pkg := range module.Packages {
+		for _, name := range pkg.Scope().Names() {
+			if object, ok := pkg.Scope().Lookup(name).(*types.TypeName); ok && object.Exported() {
+				all = append(all, object)
+			}
+		}
+	}
+	return all
 }
+
+func fullName(name *types.TypeName) string { return name.Pkg().Path() + "." + name.Name() }
