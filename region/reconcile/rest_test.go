@@ -12,31 +12,33 @@ import (
 
 	"github.com/lockstep-tx/lockstep/region/arbiter"
 	"github.com/lockstep-tx/lockstep/region/arbiter/arbitertest"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/drifttest"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/findings"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
 // taking are books that take an effect which is sent again.
 type taking struct {
-	*books
+	*drifttest.Books
 	took map[string]int
 }
 
 func (b taking) RoundTrip(r *http.Request) (*http.Response, error) {
 	if !strings.HasSuffix(r.URL.Path, "/apply") {
-		return b.books.RoundTrip(r)
+		return b.Books.RoundTrip(r)
 	}
 	key := r.URL.Query().Get("gid") + " " + r.URL.Query().Get("branch_id")
 	b.took[key]++
-	in := b.has[key]
+	in := b.Has[key]
 	in.Ops = map[string]string{"confirm": "apply"}
 	if in.Books != nil {
 		payload, err := io.ReadAll(r.Body)
 		if err != nil {
 			return nil, err
 		}
-		in.Books = posted(pays(b.t, payload))
+		in.Books = drifttest.Posted(drifttest.Pays(b.T, payload))
 	}
-	b.has[key] = in
+	b.Has[key] = in
 	return &http.Response{StatusCode: http.StatusOK, Header: http.Header{}, Body: http.NoBody, Request: r}, nil
 }
 
@@ -48,17 +50,17 @@ func lostAll(t *testing.T, home string) (*Reconciler, taking) {
 }
 
 // lostAllOf is lostAll with the regions' journals.
-func lostAllOf(t *testing.T, home string) (*Reconciler, *pair, taking) {
+func lostAllOf(t *testing.T, home string) (*Reconciler, *drifttest.Pair, taking) {
 	t.Helper()
-	was := listedMax
-	listedMax = 3
-	t.Cleanup(func() { listedMax = was })
-	p := newPair(t, 40, 0)
-	p.copied()
+	was := findings.ListedMax
+	findings.ListedMax = 3
+	t.Cleanup(func() { findings.ListedMax = was })
+	p := drifttest.NewPair(t, 40, 0)
+	p.Copied()
 	b, r := bare(p, false)
-	for key, in := range b.has {
+	for key, in := range b.Has {
 		in.Ops = nil
-		b.has[key] = in
+		b.Has[key] = in
 	}
 	for n := range r.Owners {
 		r.Owners[n] = slot.Owner{Region: home, Epoch: 101}
@@ -71,7 +73,7 @@ func lostAllOf(t *testing.T, home string) (*Reconciler, *pair, taking) {
 // look looks at everything and gives what stands then.
 func look(t *testing.T, r *Reconciler, a *arbiter.Arbiter) (standing []Finding) {
 	t.Helper()
-	rep, err := r.Detect(t.Context(), base, base+1_000_000)
+	rep, err := r.Detect(t.Context(), drifttest.Base, drifttest.Base+1_000_000)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -97,7 +99,7 @@ func TestManyFindingsAreListedByAndBy(t *testing.T) {
 	a, _ := arbitertest.Start(t)
 	r, books := lostAll(t, "north") // east and west have copies
 	for range 2 {
-		if standing := look(t, r, a); len(standing) != 2*(listedMax+1) {
+		if standing := look(t, r, a); len(standing) != 2*(findings.ListedMax+1) {
 			t.Fatalf("%d stand: %+v", len(standing), standing)
 		}
 	}
@@ -132,7 +134,7 @@ func TestWhatIsNotListedIsDecidedToo(t *testing.T) {
 			r, books := lostAll(t, "east")
 			r.Regions = []string{"east"}
 			standing := look(t, r, a)
-			if len(standing) != listedMax+1 {
+			if len(standing) != findings.ListedMax+1 {
 				t.Fatalf("%d stand: %+v", len(standing), standing)
 			}
 			var first *Finding
@@ -163,49 +165,26 @@ func TestWhatIsNotListedIsDecidedToo(t *testing.T) {
 	}
 }
 
-// TestWhatWasRepairedLongAgoIsForgotten: the audit has it.
-func TestWhatWasRepairedLongAgoIsForgotten(t *testing.T) {
-	a, _ := arbitertest.Start(t)
-	now := time.Now()
-	for gid, ago := range map[string]time.Duration{"old": endedKept + time.Hour, "young": time.Hour} {
-		list, err := Save(t.Context(), a, []Finding{{Class: BothApplied, Region: "east", Gid: gid, Text: "both"}}, now.Add(-ago))
-		if err != nil {
-			t.Fatal(err)
-		}
-		f := &list[0]
-		f.Status, f.RepairedMillis = Repaired, now.Add(-ago).UnixMilli()
-		if err := f.put(t.Context(), a); err != nil {
-			t.Fatal(err)
-		}
-	}
-	if _, err := Save(t.Context(), a, nil, now); err != nil {
-		t.Fatal(err)
-	}
-	if all, err := List(t.Context(), a); err != nil || len(all) != 1 || all[0].Gid != "young" {
-		t.Errorf("%+v, %v", all, err)
-	}
-}
-
 // TestAJournalThatHasLostManyRecordsGetsAllOfThem: the second pass finds the latest first, and none of them can be put back before those that it
 // continues.
 func TestAJournalThatHasLostManyRecordsGetsAllOfThem(t *testing.T) {
-	t.Run("ten at once", func(t *testing.T) { lostRecords(t, 10, recordsBytes, 10) })
-	t.Run("4 KiB at once", func(t *testing.T) { lostRecords(t, recordsMax, 4<<10, 20) })
+	t.Run("ten at once", func(t *testing.T) { lostRecords(t, 10, findings.RecordsBytes, 10) })
+	t.Run("4 KiB at once", func(t *testing.T) { lostRecords(t, findings.RecordsMax, 4<<10, 20) })
 }
 
 // lostRecords puts 35 back, of which no more than most may stand at once.
 func lostRecords(t *testing.T, atOnce, bytes, most int) {
-	was, records, all := listedMax, recordsMax, recordsBytes
-	listedMax, recordsMax, recordsBytes = 3, atOnce, bytes
-	t.Cleanup(func() { listedMax, recordsMax, recordsBytes = was, records, all })
+	was, records, all := findings.ListedMax, findings.RecordsMax, findings.RecordsBytes
+	findings.ListedMax, findings.RecordsMax, findings.RecordsBytes = 3, atOnce, bytes
+	t.Cleanup(func() { findings.ListedMax, findings.RecordsMax, findings.RecordsBytes = was, records, all })
 	a, _ := arbitertest.Start(t)
-	p := newPair(t, 40, 0)
-	for _, row := range p.rows[5:] {
-		p.west.behind("DELETE FROM lockstep_journal WHERE gid = ?", []byte(row.Gid))
+	p := drifttest.NewPair(t, 40, 0)
+	for _, row := range p.Rows[5:] {
+		p.West.Behind("DELETE FROM lockstep_journal WHERE gid = ?", []byte(row.Gid))
 	}
-	r := p.reconciler()
-	for _, from := range []int64{p.rows[20].FinishedAt, base} {
-		rep, err := r.Detect(t.Context(), from, base+1_000_000)
+	r := newReconciler(p)
+	for _, from := range []int64{p.Rows[20].FinishedAt, drifttest.Base} {
+		rep, err := r.Detect(t.Context(), from, drifttest.Base+1_000_000)
 		if err != nil || len(rep.Findings) == 0 {
 			t.Fatalf("%+v, %v", rep, err)
 		}
@@ -243,7 +222,7 @@ func TestWhatWasNotListedInTimeIsAPersons(t *testing.T) {
 	r, p, books := lostAllOf(t, "north")
 	r.Regions = []string{"east"}
 	standing := look(t, r, a)
-	p.east.mux = newMux(&Served{Journal: p.east.j, Index: 1, Bodies: time.Hour})
+	p.East.Mux = drifttest.NewMux(&Served{Journal: p.East.Journal, Index: 1, Bodies: time.Hour})
 	for range 2 {
 		all, err := List(t.Context(), a)
 		if err != nil {
@@ -256,7 +235,7 @@ func TestWhatWasNotListedInTimeIsAPersons(t *testing.T) {
 		}
 	}
 	all, err := List(t.Context(), a)
-	if err != nil || len(standing) != listedMax+1 || len(books.took) != listedMax {
+	if err != nil || len(standing) != findings.ListedMax+1 || len(books.took) != findings.ListedMax {
 		t.Fatalf("%d stood, %d done, %v", len(standing), len(books.took), err)
 	}
 	all = slices.DeleteFunc(all, func(f Finding) bool { return !f.Stands() })
@@ -268,18 +247,9 @@ func TestWhatWasNotListedInTimeIsAPersons(t *testing.T) {
 	}
 }
 
-// TestAPersonMayAcceptWhatIsNotListed: also where it has a repair, and whoever decides of what has none does not accept it with that.
-func TestAPersonMayAcceptWhatIsNotListed(t *testing.T) {
-	rest := Finding{ID: "rest", Class: SetBack, Status: Open, Rest: Open, Repair: "list the next ones"}
-	one := Finding{ID: "one", Class: SetBack, Status: Quarantined, Gid: "g", Branch: "01"}
-	if !slices.Contains(rest.Options(), Accept) || len(one.Alike([]Finding{rest, one}, Accept)) != 0 || len(rest.Alike([]Finding{rest, one}, Accept)) != 0 {
-		t.Errorf("%v", rest.Options())
-	}
-}
-
 // widening is a region where a watch adds to what is not listed, while that is worked off.
 type widening struct {
-	*pair
+	*drifttest.Pair
 	add func()
 }
 
@@ -289,33 +259,33 @@ func (w *widening) Get(ctx context.Context, region, path string) ([]byte, error)
 		w.add()
 		w.add = nil
 	}
-	return w.pair.Get(ctx, region, path)
+	return w.Pair.Get(ctx, region, path)
 }
 
 // TestWhatAWatchAddsToTheRestMeanwhileIsNotForgotten: only the time that was looked at is done with.
 func TestWhatAWatchAddsToTheRestMeanwhileIsNotForgotten(t *testing.T) {
 	a, _ := arbitertest.Start(t)
 	for _, tc := range []struct{ added, left Span }{
-		{Span{base + 1000, base + 2000}, Span{}},
-		{Span{base + 2000, base + 9000}, Span{base + 3000, base + 9000}},
-		{Span{base - 5000, base + 3000}, Span{base - 5000, base}},
+		{Span{From: drifttest.Base + 1000, To: drifttest.Base + 2000}, Span{}},
+		{Span{From: drifttest.Base + 2000, To: drifttest.Base + 9000}, Span{From: drifttest.Base + 3000, To: drifttest.Base + 9000}},
+		{Span{From: drifttest.Base - 5000, To: drifttest.Base + 3000}, Span{From: drifttest.Base - 5000, To: drifttest.Base}},
 	} {
-		p := newPair(t, 0, 0)
-		r := p.reconciler()
-		r.Table = ledgerAt("http://127.0.0.1:1/") // nothing is asked of it
-		f := Finding{Class: LostConfirm, Region: "east", Participant: "ledger", Rest: Open, Status: Open, Of: Span{base, base + 3000}, Account: fmt.Sprint(tc.added.From)}
-		f.identify()
-		if err := f.put(t.Context(), a); err != nil {
+		p := drifttest.NewPair(t, 0, 0)
+		r := newReconciler(p)
+		r.Table = drifttest.LedgerAt("http://127.0.0.1:1/") // nothing is asked of it
+		f := Finding{Class: LostConfirm, Region: "east", Participant: "ledger", Rest: Open, Status: Open, Of: Span{From: drifttest.Base, To: drifttest.Base + 3000}, Account: fmt.Sprint(tc.added.From)}
+		findings.Identify(&f)
+		if err := findings.Put(t.Context(), &f, a); err != nil {
 			t.Fatal(err)
 		}
 		watched := f
 		r.Ask = &widening{p, func() {
-			watched.Of.join(tc.added)
-			if err := watched.put(t.Context(), a); err != nil {
+			watched.Of.Join(tc.added)
+			if err := findings.Put(t.Context(), &watched, a); err != nil {
 				t.Error(err)
 			}
 		}}
-		r.HTTP = &http.Client{Transport: newBooks(p)}
+		r.HTTP = &http.Client{Transport: drifttest.NewBooks(p)}
 		if _, err := r.Next(t.Context(), a, &f, time.Now()); err != nil || f.Stands() != (tc.left.To > 0) || f.Stands() && f.Of != tc.left {
 			t.Errorf("%v was added: %+v, %v", tc.added, f, err)
 		}

@@ -7,6 +7,10 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/region/arbiter/arbitertest"
+	"github.com/lockstep-tx/lockstep/region/protocol"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/compare"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/drifttest"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/findings"
 )
 
 // TestAForgedRecordIsNotDoneWithWhatARestoreHasLost: whoever has all that is lost done again is not to make money by a record that no chain
@@ -16,10 +20,10 @@ func TestAForgedRecordIsNotDoneWithWhatARestoreHasLost(t *testing.T) {
 		t.Run(home, func(t *testing.T) {
 			a, _ := arbitertest.Start(t)
 			r, p, lost := lostAllOf(t, home)
-			r.Regions, listedMax = []string{"east"}, 100
+			r.Regions, findings.ListedMax = []string{"east"}, 100
 			lost.setBack()
-			forged := string(p.rows[12].Gid)
-			p.east.behind("UPDATE lockstep_journal SET closed = CAST(replace(closed, 'user-0', 'uzer-0') AS BLOB) WHERE gid = ?", []byte(forged))
+			forged := string(p.Rows[12].Gid)
+			p.East.Behind("UPDATE lockstep_journal SET closed = CAST(replace(closed, 'user-0', 'uzer-0') AS BLOB) WHERE gid = ?", []byte(forged))
 			for range 2 { // also when it is found again
 				standing := look(t, r, a)
 				at := slices.IndexFunc(standing, func(f Finding) bool { return f.Gid == forged })
@@ -28,7 +32,7 @@ func TestAForgedRecordIsNotDoneWithWhatARestoreHasLost(t *testing.T) {
 				}
 				for i := range standing {
 					alike := standing[i].Alike(standing, Confirm)
-					if i != at && slices.ContainsFunc(alike, func(f *Finding) bool { return f.Gid == forged }) || home == "east" && len(alike) < setBackMin {
+					if i != at && slices.ContainsFunc(alike, func(f *Finding) bool { return f.Gid == forged }) || home == "east" && len(alike) < compare.SetBackMin {
 						t.Errorf("%d are decided with %s, and may be it", len(alike), standing[i].Gid)
 					}
 				}
@@ -37,11 +41,11 @@ func TestAForgedRecordIsNotDoneWithWhatARestoreHasLost(t *testing.T) {
 	}
 }
 
-// setBack has the books say that they have nothing of any branch.
+// MarkSetBack has the books say that they have nothing of any branch.
 func (b taking) setBack() {
-	for key, in := range b.has {
-		in.Ops, in.Books = nil, &booked{}
-		b.has[key] = in
+	for key, in := range b.Has {
+		in.Ops, in.Books = nil, &protocol.Books{}
+		b.Has[key] = in
 	}
 }
 
@@ -55,7 +59,7 @@ func TestTheRestOfADatabaseThatWasSetBackStaysThat(t *testing.T) {
 			r.Regions = []string{"east"}
 			lost.setBack()
 			standing := look(t, r, a)
-			if len(standing) != listedMax+1 || standing[0].Class != SetBack {
+			if len(standing) != findings.ListedMax+1 || standing[0].Class != SetBack {
 				t.Fatalf("%d stand: %+v", len(standing), standing)
 			}
 			first := slices.IndexFunc(standing, func(f Finding) bool { return f.Rest == "" })
@@ -64,12 +68,12 @@ func TestTheRestOfADatabaseThatWasSetBackStaysThat(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			for at := base; at < base+100; at += 5 { // fewer than tell a database that was set back
-				rep, err := r.detect(t.Context(), at, at+5, secondPass, pacer{})
+			for at := drifttest.Base; at < drifttest.Base+100; at += 5 { // fewer than tell a database that was set back
+				scanned, err := r.scanner().Rescan(t.Context(), at, at+5)
 				if err != nil {
 					t.Fatal(err)
 				}
-				found, err := Save(t.Context(), a, rep.Findings, time.Now())
+				found, err := Save(t.Context(), a, scanned, time.Now())
 				if err != nil {
 					t.Fatal(err)
 				}
