@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/bench/build"
-	"github.com/lockstep-tx/lockstep/coordinator/bench/proc"
+	"github.com/lockstep-tx/lockstep/deploy/local"
 )
 
 var (
@@ -50,7 +50,7 @@ func runGuideBetween(t *testing.T, before, page, after string) string {
 		script = strings.Replace(script, command, command+edit+" *.yaml haproxy.cfg", 1)
 	}
 	written := slices.Compact(slices.Sorted(slices.Values(guidePort.FindAllString(script, -1))))
-	free, err := proc.FreePorts(len(written))
+	free, err := local.FreePorts(len(written))
 	if err != nil {
 		t.Fatal(err)
 	}

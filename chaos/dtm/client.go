@@ -1,16 +1,14 @@
 package dtm
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"net/url"
 
 	"github.com/lockstep-tx/lockstep/chaos/history"
+	"github.com/lockstep-tx/lockstep/deploy/local/web"
 )
 
 // verdict is a transaction as DTM's query shows it.
@@ -53,28 +51,12 @@ func (v *verdict) value() history.Value {
 // query asks the servers, one after the other until one answers.
 func (s *System) query(ctx context.Context, servers []string, gid string) (v verdict, err error) {
 	for _, at := range servers {
-		req, rerr := http.NewRequestWithContext(ctx, http.MethodGet, at+"/query?gid="+url.QueryEscape(gid), nil)
-		if rerr != nil {
-			return v, rerr
+		v = verdict{}
+		err = web.Request{Client: s.http, URL: at + "/query?gid=" + url.QueryEscape(gid)}.Decode(ctx, &v)
+		v.Gid = gid
+		if err == nil {
+			break
 		}
-		resp, rerr := s.http.Do(req)
-		if rerr != nil {
-			err = rerr
-			continue
-		}
-		raw, rerr := io.ReadAll(resp.Body)
-		resp.Body.Close()
-		if rerr == nil && resp.StatusCode != http.StatusOK {
-			rerr = fmt.Errorf("query of %s: %s: %.200s", gid, resp.Status, raw)
-		}
-		if rerr == nil {
-			v = verdict{}
-			rerr = json.Unmarshal(raw, &v)
-		}
-		if v.Gid = gid; rerr == nil {
-			return v, nil
-		}
-		err = rerr
 	}
 	return v, err
 }
@@ -84,28 +66,12 @@ var errNo = errors.New("refused")
 
 // post sends one of DTM's requests. nil is its Yes, errNo its No; all else leaves open what became of it.
 func (s *System) post(ctx context.Context, at string, body any) error {
-	raw, err := json.Marshal(body)
-	if err != nil {
-		return err
-	}
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, at, bytes.NewReader(raw))
-	if err != nil {
-		return err
-	}
-	req.Header.Set("Content-Type", "application/json")
-	resp, err := s.http.Do(req)
-	if err != nil {
-		return err
-	}
-	defer resp.Body.Close()
-	said, err := io.ReadAll(resp.Body)
+	status, said, err := web.Request{Client: s.http, Method: http.MethodPost, URL: at, JSON: body}.Send(ctx)
 	switch {
-	case err != nil:
+	case err != nil, status == http.StatusOK:
 		return err
-	case resp.StatusCode == http.StatusOK:
-		return nil
-	case resp.StatusCode == http.StatusConflict:
+	case status == http.StatusConflict:
 		return fmt.Errorf("%w: %.200s", errNo, said)
 	}
-	return fmt.Errorf("%s: %.200s", resp.Status, said)
+	return fmt.Errorf("%d %s: %.200s", status, http.StatusText(status), said)
 }

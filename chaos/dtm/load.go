@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/chaos/history"
+	"github.com/lockstep-tx/lockstep/deploy/local/web"
 )
 
 const (
@@ -204,22 +205,9 @@ func (l *lane) tries(ctx context.Context, p plan, branch, path, account string) 
 	if err != nil {
 		return fmt.Errorf("register: %w", err)
 	}
-	ctx, cancel := context.WithTimeout(ctx, tryLimit)
-	defer cancel()
 	q := url.Values{"gid": {p.Gid}, "trans_type": {"tcc"}, "branch_id": {branch}, "op": {"try"}}
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, l.d.Regions[region].Tap.URL()+"/"+path+"/try?"+q.Encode(), strings.NewReader(payload))
-	if err != nil {
-		return err
-	}
-	resp, err := l.http.Do(req)
-	if err != nil {
-		return err
-	}
-	resp.Body.Close()
-	if resp.StatusCode != http.StatusOK {
-		return fmt.Errorf("try: %s", resp.Status)
-	}
-	return nil
+	try := l.d.Regions[region].Tap.URL() + "/" + path + "/try?" + q.Encode()
+	return web.Request{Client: l.http, Method: http.MethodPost, URL: try, Body: []byte(payload), Limit: tryLimit}.Decode(ctx, nil)
 }
 
 // submit asks for the commit. Where it is not answered, the client asks for the opposite, as most of DTM's SDKs do: DTM must

@@ -2,15 +2,14 @@ package fault
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
-	"io"
 	"net/http"
 	"net/url"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/chaos/history"
 	"github.com/lockstep-tx/lockstep/chaos/proc"
+	"github.com/lockstep-tx/lockstep/deploy/local/web"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
@@ -88,22 +87,7 @@ func (c Clock) Inject(ctx context.Context, e Env) (Active, error) {
 }
 
 func post(ctx context.Context, at string) error {
-	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
-	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, at, nil)
-	if err != nil {
-		return err
-	}
-	resp, err := http.DefaultClient.Do(req)
-	if err != nil {
-		return err
-	}
-	defer resp.Body.Close()
-	if resp.StatusCode != http.StatusOK {
-		raw, err := io.ReadAll(resp.Body)
-		return fmt.Errorf("%s: %s: %s (%w)", at, resp.Status, raw, err)
-	}
-	return nil
+	return web.Request{Method: http.MethodPost, URL: at, Limit: 10 * time.Second}.Decode(ctx, nil)
 }
 
 type ahead struct {
@@ -152,22 +136,12 @@ func (a *ahead) offset(ctx context.Context, since int64) (least, most time.Durat
 }
 
 func begun(ctx context.Context, admin, gid string) (time.Time, error) {
-	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
-	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+admin+"/v1/transaction?gid="+url.QueryEscape(gid), nil)
-	if err != nil {
-		return time.Time{}, err
-	}
-	resp, err := http.DefaultClient.Do(req)
-	if err != nil {
-		return time.Time{}, err
-	}
-	defer resp.Body.Close()
+	request := web.Request{URL: "http://" + admin + "/v1/transaction?gid=" + url.QueryEscape(gid), Limit: 2 * time.Second}
 	var tx struct {
 		BegunAt int64 `json:"begun_at"`
 	}
-	if err := json.NewDecoder(resp.Body).Decode(&tx); err != nil || tx.BegunAt == 0 {
-		return time.Time{}, fmt.Errorf("%s: %s does not report %s: %w", admin, resp.Status, gid, err)
+	if err := request.Decode(ctx, &tx); err != nil || tx.BegunAt == 0 {
+		return time.Time{}, fmt.Errorf("%s does not report %s: %w", admin, gid, err)
 	}
 	return time.UnixMilli(tx.BegunAt), nil
 }

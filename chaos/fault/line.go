@@ -3,13 +3,13 @@ package fault
 import (
 	"context"
 	"fmt"
-	"io"
 	"math/rand/v2"
 	"net/http"
 	"strings"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/chaos/netproxy"
+	"github.com/lockstep-tx/lockstep/deploy/local/web"
 )
 
 // Line makes the links between the regions long (N11) or thin (N12).
@@ -73,18 +73,9 @@ func (a *shaped) measure(ctx context.Context) (m measured, err error) {
 	c := http.Client{Timeout: a.e.wait(20 * time.Second), Transport: &http.Transport{DisableCompression: true}}
 	defer c.CloseIdleConnections()
 	get := func(url string) (int64, time.Duration, error) {
-		req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
-		if err != nil {
-			return 0, 0, err
-		}
 		began := time.Now()
-		resp, err := c.Do(req)
-		if err != nil {
-			return 0, 0, err
-		}
-		defer resp.Body.Close()
-		n, err := io.Copy(io.Discard, resp.Body)
-		return n, time.Since(began), err
+		_, answer, err := web.Request{Client: &c, URL: url}.Send(ctx)
+		return int64(len(answer)), time.Since(began), err
 	}
 	for _, k := range a.links {
 		if !strings.HasSuffix(k.Counters().Route, "/admin") {

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"net/http"
 	"os"
 	"slices"
 	"strings"
@@ -13,6 +12,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/chaos/check"
 	"github.com/lockstep-tx/lockstep/chaos/history"
+	"github.com/lockstep-tx/lockstep/deploy/local/web"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
@@ -182,20 +182,8 @@ func (a *rebuilt) start(ctx context.Context) error {
 
 // homes is of how many slots a participant has been told where their home is.
 func homes(ctx context.Context, url string) (int, error) {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url+"/lockstep/state", nil)
-	if err != nil {
-		return 0, err
-	}
-	resp, err := http.DefaultClient.Do(req)
-	if err != nil {
-		return 0, err
-	}
-	defer resp.Body.Close()
 	var all []struct{ Slot int }
-	if resp.StatusCode != http.StatusOK {
-		return 0, fmt.Errorf("%s/lockstep/state: %s", url, resp.Status)
-	}
-	err = json.NewDecoder(resp.Body).Decode(&all)
+	err := web.Request{URL: url + "/lockstep/state"}.Decode(ctx, &all)
 	return len(all), err
 }
 

@@ -1,11 +1,11 @@
 package fault
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
@@ -19,6 +19,7 @@ import (
 	"github.com/lockstep-tx/lockstep/chaos/check"
 	"github.com/lockstep-tx/lockstep/chaos/internal/metrictext"
 	"github.com/lockstep-tx/lockstep/chaos/proc"
+	"github.com/lockstep-tx/lockstep/deploy/local/web"
 )
 
 // Replaced loses a member of the first region's etcd with its disk, takes it out of the cluster and puts a new one in its place (O1).
@@ -320,17 +321,11 @@ func (a *lagging) Recover(ctx context.Context) error {
 
 // snapshots is how many snapshots the member was sent, as it counts them itself.
 func (a *lagging) snapshots(ctx context.Context) (n int, err error) {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+a.n.Addr+"/metrics", nil)
+	text, err := web.Request{URL: "http://" + a.n.Addr + "/metrics", Limit: etcdLimit}.Read(ctx)
 	if err != nil {
 		return 0, err
 	}
-	c := http.Client{Timeout: etcdLimit}
-	resp, err := c.Do(req)
-	if err != nil {
-		return 0, err
-	}
-	defer resp.Body.Close()
-	sums, err := metrictext.Sums(resp.Body)
+	sums, err := metrictext.Sums(bytes.NewReader(text))
 	return int(sums["etcd_network_snapshot_receive_success"]), err
 }
 

@@ -14,6 +14,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/prometheus/procfs"
 )
 
 // Server is a database server of the suite's own, which it may kill: devctl starts it, and starts it again on its data. devctl's other
@@ -155,9 +157,12 @@ func (s *Server) Alive() bool {
 
 // alive says that a process runs; one that nobody has waited for does not.
 func (s *Server) alive(pid int) bool {
-	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
-	i := bytes.LastIndexByte(b, ')')
-	return err == nil && i > 0 && i+2 < len(b) && b[i+2] != 'Z' && b[i+2] != 'X'
+	process, err := procfs.NewProc(pid)
+	if err != nil {
+		return false
+	}
+	stat, err := process.Stat()
+	return err == nil && stat.State != "Z" && stat.State != "X"
 }
 
 // Close ends it and removes what it wrote.

@@ -1,7 +1,6 @@
 package sweep
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"net/http"
@@ -10,6 +9,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/chaos/history"
 	"github.com/lockstep-tx/lockstep/coordinator/api/client"
+	"github.com/lockstep-tx/lockstep/deploy/local/web"
 )
 
 // heldMinor is more than any transaction of the load moves; heldFor is longer than a seed lives.
@@ -55,17 +55,6 @@ func (w *world) hold(ctx context.Context, region int, account, other, branch str
 		return err
 	}
 	q := url.Values{"gid": {op.Gid}, "trans_type": {"tcc"}, "branch_id": {branch}, "op": {"try"}}
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, r.Tap.URL()+"/wallet/"+branch+"/try?"+q.Encode(), bytes.NewReader(fmt.Appendf(nil, `{"account":%q,"amount":%d}`, account, heldMinor)))
-	if err != nil {
-		return end, err
-	}
-	resp, err := http.DefaultClient.Do(req)
-	if err != nil {
-		return end, err
-	}
-	resp.Body.Close()
-	if resp.StatusCode != http.StatusOK {
-		err = fmt.Errorf("hold on %s: %s", account, resp.Status)
-	}
-	return end, err
+	payload := fmt.Appendf(nil, `{"account":%q,"amount":%d}`, account, heldMinor)
+	return end, web.Request{Method: http.MethodPost, URL: r.Tap.URL() + "/wallet/" + branch + "/try?" + q.Encode(), Body: payload}.Decode(ctx, nil)
 }

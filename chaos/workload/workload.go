@@ -12,7 +12,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"io"
 	"math/rand/v2"
 	"net/http"
 	"net/url"
@@ -29,6 +28,7 @@ import (
 	"github.com/lockstep-tx/lockstep/chaos/history"
 	"github.com/lockstep-tx/lockstep/chaos/proc"
 	"github.com/lockstep-tx/lockstep/coordinator/api/client"
+	"github.com/lockstep-tx/lockstep/deploy/local/web"
 )
 
 const (
@@ -397,20 +397,11 @@ func (s *lane) answer(ctx context.Context, gid string, l leg) (status int, body 
 	q := url.Values{"gid": {gid}, "trans_type": {"tcc"}, "branch_id": {l.id()}, "op": {"try"}}
 	for i := range s.d.Regions {
 		base := l.member.URLs[(s.home(l.account)+i)%2]
-		req, err := http.NewRequestWithContext(ctx, http.MethodPost, base+l.paths.Try+"?"+q.Encode(), bytes.NewReader(l.payload))
+		code, raw, err := web.Request{Client: &s.http, Method: http.MethodPost, URL: base + l.paths.Try + "?" + q.Encode(), Body: l.payload}.Send(ctx)
 		if err != nil {
 			return 0, err.Error()
 		}
-		resp, err := s.http.Do(req)
-		if err != nil {
-			return 0, err.Error()
-		}
-		raw, err := io.ReadAll(io.LimitReader(resp.Body, 600))
-		resp.Body.Close()
-		if err != nil {
-			return 0, err.Error()
-		}
-		status, body = resp.StatusCode, string(bytes.TrimSpace(raw))
+		status, body = code, fmt.Sprintf("%.600s", bytes.TrimSpace(raw))
 		if status != http.StatusPreconditionFailed && status != http.StatusMisdirectedRequest {
 			break
 		}

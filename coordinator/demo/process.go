@@ -1,14 +1,12 @@
 package demo
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
 	"fmt"
-	"io"
 	"net/http"
 
 	"github.com/lockstep-tx/lockstep/deploy/local"
+	"github.com/lockstep-tx/lockstep/deploy/local/web"
 )
 
 const startLimit = local.StartLimit
@@ -20,29 +18,12 @@ type participants struct {
 }
 
 func (p *participants) create(ctx context.Context, kind, id string, balance int64) error {
-	return openAccount(ctx, p.base, map[string]any{"kind": kind, "id": id, "balance": balance})
-}
-
-// openAccount opens an account at the single-region participants.
-func openAccount(ctx context.Context, base string, account map[string]any) error {
-	body, err := json.Marshal(account)
-	if err != nil {
-		return err
+	account := map[string]any{"kind": kind, "id": id, "balance": balance}
+	status, answer, err := web.Request{Method: http.MethodPost, URL: p.base + "/accounts", JSON: account}.Send(ctx)
+	if err == nil && status >= 300 {
+		return fmt.Errorf("open account %s: %d %.500s", id, status, answer)
 	}
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, base+"/accounts", bytes.NewReader(body))
-	if err != nil {
-		return err
-	}
-	resp, err := http.DefaultClient.Do(req)
-	if err != nil {
-		return err
-	}
-	defer resp.Body.Close()
-	if resp.StatusCode >= 300 {
-		text, _ := io.ReadAll(io.LimitReader(resp.Body, 500)) // the status is what counts
-		return fmt.Errorf("open account %v: %s: %s", account["id"], resp.Status, text)
-	}
-	return nil
+	return err
 }
 
 // state is what the participants' databases hold.
@@ -64,14 +45,6 @@ type state struct {
 
 func (p *participants) state(ctx context.Context) (state, error) {
 	var s state
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, p.base+"/state", nil)
-	if err != nil {
-		return s, err
-	}
-	resp, err := http.DefaultClient.Do(req)
-	if err != nil {
-		return s, err
-	}
-	defer resp.Body.Close()
-	return s, json.NewDecoder(resp.Body).Decode(&s)
+	err := web.Request{URL: p.base + "/state"}.Decode(ctx, &s)
+	return s, err
 }

@@ -1,16 +1,16 @@
 package demo
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"time"
 
 	"golang.org/x/sync/errgroup"
+
+	"github.com/lockstep-tx/lockstep/deploy/local/web"
 )
 
 // This file is a client of the replicated payment service.
@@ -42,22 +42,9 @@ type shopAnswer struct {
 func (a shopAnswer) String() string { return fmt.Sprintf("%d %s %s", a.status, a.Type, a.Detail) }
 
 func (q shopRequest) send(ctx context.Context, to *region) (a shopAnswer, err error) {
-	body, err := json.Marshal(q.body)
-	if err != nil {
-		return a, err
-	}
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, to.shop+q.path, bytes.NewReader(body))
-	if err != nil {
-		return a, err
-	}
-	req.Header.Set("Idempotency-Key", q.key)
-	resp, err := shopClient.Do(req)
-	if err != nil {
-		return a, err
-	}
-	a.status = resp.StatusCode
-	text, err := io.ReadAll(resp.Body)
-	if err = errors.Join(err, resp.Body.Close()); err == nil && len(text) > 0 {
+	var text []byte
+	a.status, text, err = web.Request{Client: shopClient, Method: http.MethodPost, URL: to.shop + q.path, Header: map[string]string{"Idempotency-Key": q.key}, JSON: q.body}.Send(ctx)
+	if err == nil && len(text) > 0 {
 		err = json.Unmarshal(text, &a)
 	}
 	return a, err

@@ -3,15 +3,14 @@ package demo
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
-	"net/http"
 	"slices"
 	"strings"
 	"sync"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/server"
+	"github.com/lockstep-tx/lockstep/deploy/local/web"
 )
 
 // second is what was seen of one region in one second.
@@ -120,19 +119,5 @@ func regionStatus(ctx context.Context, r *region) (*server.RegionStatus, error) 
 
 // readAdmin decodes the answer of a route of the coordinator's admin API.
 func (r *region) readAdmin(ctx context.Context, path string, limit time.Duration, answer any) error {
-	ctx, cancel := context.WithTimeout(ctx, limit)
-	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+r.addr.Admin+path, nil)
-	if err != nil {
-		return err
-	}
-	resp, err := http.DefaultClient.Do(req)
-	if err != nil {
-		return err
-	}
-	defer resp.Body.Close()
-	if resp.StatusCode != http.StatusOK {
-		return fmt.Errorf("region %s: %s", r.name, resp.Status)
-	}
-	return json.NewDecoder(resp.Body).Decode(answer)
+	return web.Request{URL: "http://" + r.addr.Admin + path, Limit: limit}.Decode(ctx, answer)
 }

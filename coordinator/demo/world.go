@@ -40,10 +40,6 @@ func (r *region) awaitStatus(ctx context.Context, what string, holds func(*contr
 	return dev.AwaitStatus(ctx, "http://"+r.addr.Admin, what, holds)
 }
 
-func (r *region) journal() string {
-	return "sqlite:" + filepath.Join(r.dir, "coordinator", "data", "journal.db")
-}
-
 // world is the whole deployment.
 type world struct {
 	local.Deployment
@@ -52,15 +48,6 @@ type world struct {
 	helpers  []*local.Node // the links and the channel simulator
 	chaos    *chaos
 	gateways *gateways
-}
-
-func (w *world) named(name string) *region {
-	for _, r := range w.regions {
-		if r.name == name {
-			return r
-		}
-	}
-	return nil
 }
 
 // plan chooses addresses and writes the regions files.

@@ -3,17 +3,11 @@ package e2e
 import (
 	"context"
 	"crypto/ecdsa"
-	"crypto/elliptic"
-	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
-	"crypto/x509/pkix"
-	"encoding/pem"
 	"fmt"
 	"io"
 	"log"
-	"math/big"
-	"net"
 	"net/http/httptest"
 	"net/http/httputil"
 	"net/url"
@@ -28,6 +22,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/api/client"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/testproxy"
 	"github.com/lockstep-tx/lockstep/deploy/local"
+	"github.com/lockstep-tx/lockstep/region/localca"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
@@ -139,37 +134,14 @@ func (d *secured) path(name string) string { return filepath.Join(d.dir, name) }
 // issue makes a certificate for 127.0.0.1; the first is the CA.
 func (d *secured) issue(file, name string) (*x509.Certificate, *ecdsa.PrivateKey) {
 	d.t.Helper()
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		d.t.Fatal(err)
+	template, ca := localca.Authority(name), (*localca.Credential)(nil)
+	if d.ca != nil {
+		template, ca = localca.Loopback(name), &localca.Credential{Pair: tls.Certificate{Leaf: d.ca, PrivateKey: d.key}}
 	}
-	c := &x509.Certificate{
-		SerialNumber: big.NewInt(time.Now().UnixNano()), Subject: pkix.Name{CommonName: name}, NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(time.Hour),
-		IsCA: d.ca == nil, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageDigitalSignature,
-		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth}, IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
-	}
-	parent, signer := d.ca, d.key
-	if parent == nil {
-		parent, signer = c, key
-	}
-	der, err := x509.CreateCertificate(rand.Reader, c, parent, &key.PublicKey, signer)
-	if err != nil {
-		d.t.Fatal(err)
-	}
-	raw, err := x509.MarshalPKCS8PrivateKey(key)
-	if err != nil {
-		d.t.Fatal(err)
-	}
-	for to, b := range map[string]*pem.Block{".crt": {Type: "CERTIFICATE", Bytes: der}, ".key": {Type: "PRIVATE KEY", Bytes: raw}} {
-		if err := os.WriteFile(d.path(file+to), pem.EncodeToMemory(b), 0o600); err != nil {
-			d.t.Fatal(err)
-		}
-	}
-	made, err := x509.ParseCertificate(der)
-	if err != nil {
-		d.t.Fatal(err)
-	}
-	return made, key
+	issued, err := localca.Issue(ca, template)
+	noError(d.t, err)
+	noError(d.t, issued.Write(d.path(file+".crt"), d.path(file+".key")))
+	return issued.Pair.Leaf, issued.Pair.PrivateKey.(*ecdsa.PrivateKey)
 }
 
 // write writes the regions file, but for a key and what belongs to it.

@@ -4,18 +4,19 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"time"
+
+	"github.com/lockstep-tx/lockstep/deploy/local/web"
 )
 
 // Adopt posts to a participant's adoption route until every row is in every region, and returns the last answer.
 // It starts no further attempt after limit.
 func Adopt(ctx context.Context, address string, limit time.Duration) (string, error) {
 	for deadline := time.Now().Add(limit); ; time.Sleep(500 * time.Millisecond) {
-		status, answer, err := post(ctx, address)
+		status, answer, err := web.Request{Method: http.MethodPost, URL: address}.Send(ctx)
+		answer = bytes.TrimSpace(answer)
 		var progress struct {
 			Undelivered int
 			Complete    *bool
@@ -32,17 +33,4 @@ func Adopt(ctx context.Context, address string, limit time.Duration) (string, er
 			return "", fmt.Errorf("adopt: the existing rows are not in every region: POST %s answered %d %.2000s", address, status, answer)
 		}
 	}
-}
-
-func post(ctx context.Context, address string) (status int, answer []byte, err error) {
-	request, err := http.NewRequestWithContext(ctx, http.MethodPost, address, nil)
-	if err != nil {
-		return 0, nil, err
-	}
-	response, err := http.DefaultClient.Do(request)
-	if err != nil {
-		return 0, nil, err
-	}
-	answer, err = io.ReadAll(response.Body)
-	return response.StatusCode, bytes.TrimSpace(answer), errors.Join(err, response.Body.Close())
 }

@@ -10,6 +10,8 @@ import (
 	"os"
 	"strings"
 	"time"
+
+	"github.com/lockstep-tx/lockstep/deploy/local/web"
 )
 
 // Await polls until check succeeds. It gives up when the process or ctx has ended, or after limit.
@@ -35,20 +37,7 @@ func (p *Process) Await(ctx context.Context, limit time.Duration, check func() e
 // AwaitHTTP waits until url answers 200.
 func (p *Process) AwaitHTTP(ctx context.Context, url string, limit time.Duration) error {
 	client := http.Client{Timeout: 5 * time.Second, Transport: &http.Transport{DisableKeepAlives: true}}
-	return p.Await(ctx, limit, func() error {
-		request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
-		if err != nil {
-			return err
-		}
-		response, err := client.Do(request)
-		if err != nil {
-			return err
-		}
-		if response.StatusCode != http.StatusOK {
-			err = fmt.Errorf("%s answered %d", url, response.StatusCode)
-		}
-		return errors.Join(err, response.Body.Close())
-	})
+	return p.Await(ctx, limit, func() error { return web.Request{Client: &client, URL: url}.Decode(ctx, nil) })
 }
 
 // AwaitTCP waits until addr accepts a connection.

@@ -9,7 +9,6 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
-	"io"
 	"math/rand/v2"
 	"net/http"
 	"os"
@@ -21,13 +20,14 @@ import (
 
 	"github.com/lockstep-tx/lockstep/chaos/internal/bench"
 	"github.com/lockstep-tx/lockstep/chaos/internal/checkout"
-	"github.com/lockstep-tx/lockstep/coordinator/bench/proc"
+	"github.com/lockstep-tx/lockstep/deploy/local"
+	"github.com/lockstep-tx/lockstep/deploy/local/web"
 )
 
 // merchants send signed card payments to every region. One key serves all merchants and the service.
 type merchants struct {
 	dir          string
-	simulator    *proc.Process
+	simulator    *local.Process
 	public       []string
 	started      int
 	key          ed25519.PrivateKey
@@ -44,12 +44,12 @@ func startChannels(ctx context.Context, bin, dir string) (m *merchants, err erro
 	private, privateErr := x509.MarshalPKCS8PrivateKey(m.key)
 	public, publicErr := x509.MarshalPKIXPublicKey(m.key.Public())
 	m.publicKey = base64.StdEncoding.EncodeToString(public)
-	m.public, err = proc.FreeAddrs(2)
+	m.public, err = local.FreeAddrs(2)
 	err = errors.Join(err, privateErr, publicErr, os.WriteFile(filepath.Join(dir, "key.pem"), pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: private}), 0o600))
 	if err != nil {
 		return nil, err
 	}
-	m.simulator, err = proc.Start(proc.Spec{Name: "simulator", Dir: dir, Path: filepath.Join(bin, "lockstep-participants"),
+	m.simulator, err = local.Start(local.Spec{Name: "simulator", Dir: dir, Path: filepath.Join(bin, "lockstep-participants"),
 		Args: []string{"simulate-channels", "--dir", dir, "--service", "http://" + strings.Join(m.public, ",http://")}})
 	if err != nil {
 		return nil, err
@@ -97,19 +97,8 @@ func (m *merchants) payByCard(ctx context.Context, _ int) (bool, error) {
 }
 
 func (m *merchants) post(ctx context.Context, address, merchant, body string) (int, []byte, error) {
-	r, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+address+"/v1/payments", strings.NewReader(body))
-	if err != nil {
-		return 0, nil, err
-	}
 	now := strconv.FormatInt(time.Now().Unix(), 10)
-	signed := strings.Join([]string{merchant, now, r.Method, r.URL.Path, body}, "\n")
-	r.Header.Set("Lockstep-Merchant", merchant)
-	r.Header.Set("Lockstep-Timestamp", now)
-	r.Header.Set("Lockstep-Signature", base64.StdEncoding.EncodeToString(ed25519.Sign(m.key, []byte(signed))))
-	response, err := m.client.Do(r)
-	if err != nil {
-		return 0, nil, err
-	}
-	answer, err := io.ReadAll(response.Body)
-	return response.StatusCode, answer, errors.Join(err, response.Body.Close())
+	signature := ed25519.Sign(m.key, []byte(strings.Join([]string{merchant, now, http.MethodPost, "/v1/payments", body}, "\n")))
+	header := map[string]string{"Lockstep-Merchant": merchant, "Lockstep-Timestamp": now, "Lockstep-Signature": base64.StdEncoding.EncodeToString(signature)}
+	return web.Request{Client: m.client, Method: http.MethodPost, URL: "http://" + address + "/v1/payments", Header: header, Body: []byte(body)}.Send(ctx)
 }

@@ -25,6 +25,7 @@ import (
 	"github.com/lockstep-tx/lockstep/chaos/report"
 	"github.com/lockstep-tx/lockstep/chaos/seed"
 	"github.com/lockstep-tx/lockstep/chaos/syncfs"
+	"github.com/lockstep-tx/lockstep/deploy/local/web"
 )
 
 func main() {
@@ -150,21 +151,9 @@ type controlled struct {
 
 func (c *controlled) call(ctx context.Context, out io.Writer, method, path string, q url.Values) error {
 	q.Set("route", c.Route)
-	req, err := http.NewRequestWithContext(ctx, method, "http://"+c.Control+path+"?"+q.Encode(), nil)
+	raw, err := web.Request{Method: method, URL: "http://" + c.Control + path + "?" + q.Encode()}.Read(ctx)
 	if err != nil {
 		return err
-	}
-	resp, err := http.DefaultClient.Do(req)
-	if err != nil {
-		return err
-	}
-	defer resp.Body.Close()
-	raw, err := io.ReadAll(resp.Body)
-	if err != nil {
-		return err
-	}
-	if resp.StatusCode != http.StatusOK {
-		return fmt.Errorf("%s: %s", resp.Status, strings.TrimSpace(string(raw)))
 	}
 	_, err = out.Write(raw)
 	return err

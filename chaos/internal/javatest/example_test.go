@@ -15,7 +15,7 @@ import (
 
 	chaosproc "github.com/lockstep-tx/lockstep/chaos/proc"
 	"github.com/lockstep-tx/lockstep/coordinator/bench/build"
-	"github.com/lockstep-tx/lockstep/coordinator/bench/proc"
+	"github.com/lockstep-tx/lockstep/deploy/local"
 )
 
 const (
@@ -54,7 +54,7 @@ func buildOutside(t *testing.T) string {
 func TestExample(t *testing.T) {
 	bin, err := build.Programs("")
 	must(t, err)
-	addrs, err := proc.FreeAddrs(6)
+	addrs, err := local.FreeAddrs(6)
 	must(t, err)
 	address, schema := database(t, "LOCKSTEP_TEST_MYSQL_URL")
 	jdbc, err := chaosproc.JDBCURL(address)

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/chaos/scenario"
-	"github.com/lockstep-tx/lockstep/coordinator/bench/proc"
+	"github.com/lockstep-tx/lockstep/deploy/local"
 	"github.com/lockstep-tx/lockstep/region/localca"
 )
 
@@ -40,9 +40,9 @@ func run(t *testing.T, dir, program string, args ...string) string {
 	return string(out)
 }
 
-func start(t *testing.T, program string, args ...string) *proc.Process {
+func start(t *testing.T, program string, args ...string) *local.Process {
 	t.Helper()
-	p, err := proc.Start(proc.Spec{Name: filepath.Base(program), Path: program, Args: args, Dir: t.TempDir()})
+	p, err := local.Start(local.Spec{Name: filepath.Base(program), Path: program, Args: args, Dir: t.TempDir()})
 	must(t, err)
 	t.Cleanup(func() {
 		p.Kill()

@@ -11,7 +11,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/lockstep-tx/lockstep/chaos/proc"
-	process "github.com/lockstep-tx/lockstep/coordinator/bench/proc"
 	"github.com/lockstep-tx/lockstep/deploy/local"
 	"github.com/lockstep-tx/lockstep/region/eventlog"
 )
@@ -44,7 +43,7 @@ func (p *player) useWrongDatabase(ctx context.Context, f Fault, region *proc.Reg
 
 // duplicateCoordinator starts a second coordinator of a region on new stores, and points the region's service at it.
 func (p *player) duplicateCoordinator(ctx context.Context, f Fault, region *proc.Region) error {
-	addrs, err := process.FreeAddrs(3)
+	addrs, err := local.FreeAddrs(3)
 	if err != nil {
 		return err
 	}

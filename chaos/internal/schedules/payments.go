@@ -13,7 +13,6 @@ import (
 	"github.com/lockstep-tx/lockstep/chaos/history"
 	"github.com/lockstep-tx/lockstep/chaos/internal/checkout"
 	"github.com/lockstep-tx/lockstep/chaos/proc"
-	process "github.com/lockstep-tx/lockstep/coordinator/bench/proc"
 	"github.com/lockstep-tx/lockstep/deploy/local"
 )
 
@@ -44,7 +43,7 @@ func (p *player) shopURL(region int) string { return "http://" + p.shops[region]
 
 func (p *player) startShops(ctx context.Context) error {
 	p.shops = make([]*proc.Node, len(p.d.Regions))
-	addrs, err := process.FreeAddrs(2 * len(p.shops))
+	addrs, err := local.FreeAddrs(2 * len(p.shops))
 	keyFile := filepath.Join(p.Dir, "signing.pem")
 	if err := errors.Join(err, writeSigningKey(keyFile)); err != nil {
 		return err

@@ -21,7 +21,7 @@ import (
 	"github.com/lockstep-tx/lockstep/chaos/internal/bench"
 	"github.com/lockstep-tx/lockstep/chaos/internal/checkout"
 	"github.com/lockstep-tx/lockstep/chaos/proc"
-	process "github.com/lockstep-tx/lockstep/coordinator/bench/proc"
+	"github.com/lockstep-tx/lockstep/deploy/local"
 )
 
 // This file has the requests that Schedule.AllRequests adds to the load, except for payouts.
@@ -97,12 +97,12 @@ func (p *player) payByCard(ctx context.Context, o *order, region int, field, val
 
 // withChannels starts the channel simulator and connects each process of a service to it.
 func (p *player) withChannels(ctx context.Context, service proc.Service, regions int) (proc.Service, error) {
-	addrs, err := process.FreeAddrs(regions)
+	addrs, err := local.FreeAddrs(regions)
 	if err != nil {
 		return service, err
 	}
 	// The simulator's cards send no callbacks, so all regions can share one channels file.
-	simulator := proc.NewNode("", "", process.Spec{Name: "simulator", Dir: p.Dir, Path: filepath.Join(p.Bin, "lockstep-participants"),
+	simulator := proc.NewNode("", "", local.Spec{Name: "simulator", Dir: p.Dir, Path: filepath.Join(p.Bin, "lockstep-participants"),
 		Args: []string{"simulate-channels", "--dir", p.Dir, "--service", "http://" + addrs[0]}})
 	p.closers = append(p.closers, simulator.Close)
 	if err := simulator.Launch(); err != nil {

@@ -4,12 +4,12 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
-	"fmt"
-	"io"
 	"net/http"
 	"net/url"
 	"strings"
 	"time"
+
+	"github.com/lockstep-tx/lockstep/deploy/local/web"
 )
 
 // Call sends one call of a script, and does not remember its answer.
@@ -79,23 +79,13 @@ var httpClient = &http.Client{Timeout: 20 * time.Second}
 
 // Send makes any request. It returns the status 0 if there is no answer.
 func (c *Client) Send(ctx context.Context, method, address string, body []byte) (status int, answer string) {
-	request, err := http.NewRequestWithContext(ctx, method, address, bytes.NewReader(body))
-	if err != nil {
-		return 0, err.Error()
-	}
-	request.Header.Set("Content-Type", "application/json")
+	request := web.Request{Client: httpClient, Method: method, URL: address, Body: body}
 	if bytes.Contains(body, []byte(`"timeout_ms":2000`)) { // An Execute that is in doubt would wait until the region returns.
-		ctx, cancel := context.WithTimeout(request.Context(), 3*time.Second)
-		defer cancel()
-		request = request.WithContext(ctx)
+		request.Limit = 3 * time.Second
 	}
-	response, err := httpClient.Do(request)
+	status, text, err := request.Send(ctx)
 	if err != nil {
 		return 0, err.Error()
 	}
-	text, err := io.ReadAll(response.Body)
-	if closeErr := response.Body.Close(); err != nil || closeErr != nil {
-		return 0, fmt.Sprint(err, closeErr)
-	}
-	return response.StatusCode, string(text)
+	return status, string(text)
 }

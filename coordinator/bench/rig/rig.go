@@ -5,7 +5,6 @@ package rig
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
@@ -19,6 +18,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/bench/noop"
 	"github.com/lockstep-tx/lockstep/coordinator/bench/proc"
 	"github.com/lockstep-tx/lockstep/coordinator/bench/stats"
+	"github.com/lockstep-tx/lockstep/deploy/local/web"
 )
 
 const (
@@ -130,19 +130,7 @@ func (r *Rig) participants(ctx context.Context, method, path string, into any) e
 
 // CallJSON makes a request without a body and decodes the answer, which must be 200.
 func CallJSON(ctx context.Context, method, url string, into any) error {
-	req, err := http.NewRequestWithContext(ctx, method, url, nil)
-	if err != nil {
-		return err
-	}
-	resp, err := http.DefaultClient.Do(req)
-	if err != nil {
-		return err
-	}
-	defer resp.Body.Close()
-	if resp.StatusCode != http.StatusOK {
-		return fmt.Errorf("%s %s: %s", method, url, resp.Status)
-	}
-	return json.NewDecoder(resp.Body).Decode(into)
+	return web.Request{Method: method, URL: url}.Decode(ctx, into)
 }
 
 func onDisk(dir string) error {

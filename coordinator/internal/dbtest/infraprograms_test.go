@@ -8,11 +8,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lockstep-tx/lockstep/coordinator/bench/proc"
+	"github.com/lockstep-tx/lockstep/deploy/local"
 )
 
 type coordinator struct {
-	*proc.Process
+	*local.Process
 	t           *testing.T
 	http, admin string
 }

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lockstep-tx/lockstep/coordinator/bench/proc"
+	"github.com/lockstep-tx/lockstep/deploy/local"
 	"github.com/lockstep-tx/lockstep/participants/sqldb"
 )
 
@@ -32,7 +32,7 @@ func eventually(t *testing.T, what string, done func() bool) {
 }
 
 func freeAddr(t *testing.T) string {
-	addrs, err := proc.FreeAddrs(1)
+	addrs, err := local.FreeAddrs(1)
 	must(t, err)
 	return addrs[0]
 }
@@ -58,9 +58,9 @@ func run(t *testing.T, code int, argv ...string) string {
 	return string(out)
 }
 
-func start(t *testing.T, addr string, argv ...string) *proc.Process {
+func start(t *testing.T, addr string, argv ...string) *local.Process {
 	t.Helper()
-	p, err := proc.Start(proc.Spec{Name: filepath.Base(argv[0]), Path: argv[0], Args: argv[1:], Dir: t.TempDir()})
+	p, err := local.Start(local.Spec{Name: filepath.Base(argv[0]), Path: argv[0], Args: argv[1:], Dir: t.TempDir()})
 	must(t, err)
 	t.Cleanup(func() {
 		if err := p.Stop(); err != nil || t.Failed() {
@@ -72,7 +72,7 @@ func start(t *testing.T, addr string, argv ...string) *proc.Process {
 	return p
 }
 
-func logOf(t *testing.T, p *proc.Process) string {
+func logOf(t *testing.T, p *local.Process) string {
 	text, err := os.ReadFile(p.Log)
 	must(t, err)
 	return string(text)

@@ -17,7 +17,7 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/bench/build"
-	"github.com/lockstep-tx/lockstep/coordinator/bench/proc"
+	"github.com/lockstep-tx/lockstep/deploy/local"
 )
 
 // patience only stops a test that hangs.
@@ -102,7 +102,7 @@ func program(t *testing.T, name string) string {
 }
 
 type process struct {
-	*proc.Process
+	*local.Process
 	log string
 }
 
@@ -111,7 +111,7 @@ func start(t *testing.T, path string, args ...string) process {
 	t.Helper()
 	dir := t.TempDir()
 	log := filepath.Join(dir, "log")
-	p, err := proc.Start(proc.Spec{Name: filepath.Base(path), Path: path, Args: args, Dir: dir, Log: log})
+	p, err := local.Start(local.Spec{Name: filepath.Base(path), Path: path, Args: args, Dir: dir, Log: log})
 	must(t, err)
 	t.Cleanup(func() {
 		if text := read(t, log); t.Failed() {
@@ -125,7 +125,7 @@ func start(t *testing.T, path string, args ...string) process {
 }
 
 func freeAddr(t *testing.T) string {
-	addrs, err := proc.FreeAddrs(1)
+	addrs, err := local.FreeAddrs(1)
 	must(t, err)
 	return addrs[0]
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"net"
 	"net/http"
@@ -12,6 +11,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/lockstep-tx/lockstep/deploy/local/web"
 )
 
 // This file lets a second lockstep dev ask the running one to lose or return a region.
@@ -37,21 +38,16 @@ func Ask(ctx context.Context, dir string, ask Request) (string, error) {
 		return "", err
 	}
 	query := url.Values{"return": {fmt.Sprint(ask.Return)}, "region": {ask.Region}, "manual": {fmt.Sprint(ask.Manual)}, "at-risk": {ask.AtRisk}, "erase-disks": {fmt.Sprint(ask.EraseDisks)}}
-	request, err := http.NewRequestWithContext(ctx, http.MethodPut, "http://"+state.Addresses["control"]+"/?"+query.Encode(), nil)
-	if err != nil {
-		return "", err
-	}
-	response, err := http.DefaultClient.Do(request)
-	if errors.Is(err, context.Canceled) {
+	status, answer, err := web.Request{Method: http.MethodPut, URL: "http://" + state.Addresses["control"] + "/?" + query.Encode()}.Send(ctx)
+	switch {
+	case errors.Is(err, context.Canceled):
 		return "", fmt.Errorf("stopped waiting for lockstep dev: %w", err)
-	} else if err != nil {
+	case err != nil:
 		return "", fmt.Errorf("lockstep dev does not run on %s: %w", dir, err)
-	}
-	answer, err := io.ReadAll(response.Body)
-	if err = errors.Join(err, response.Body.Close()); err == nil && response.StatusCode != http.StatusOK {
+	case status != http.StatusOK:
 		return "", errors.New(strings.TrimSpace(string(answer)))
 	}
-	return string(answer), err
+	return string(answer), nil
 }
 
 // serve takes PUT, which a web page cannot send to another origin without permission.

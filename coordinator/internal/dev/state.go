@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 
 	"github.com/lockstep-tx/lockstep/deploy/local"
+	"github.com/lockstep-tx/lockstep/region/atomicfile"
 )
 
 // This file has what lockstep dev remembers between its runs.
@@ -60,11 +61,7 @@ func (s devState) save(dir string) error {
 	if err != nil {
 		return err
 	}
-	path := filepath.Join(dir, devStateFile)
-	if err := os.WriteFile(path+".new", text, 0o600); err != nil {
-		return err
-	}
-	return os.Rename(path+".new", path)
+	return atomicfile.WritePrivate(filepath.Join(dir, devStateFile), string(text))
 }
 
 // assign gives a free address to each name that has none.

@@ -23,7 +23,7 @@ import (
 	_ "github.com/jackc/pgx/v5/stdlib"
 
 	"github.com/lockstep-tx/lockstep/coordinator/bench/build"
-	"github.com/lockstep-tx/lockstep/coordinator/bench/proc"
+	"github.com/lockstep-tx/lockstep/deploy/local"
 )
 
 const (
@@ -60,7 +60,7 @@ func expect(t *testing.T, text string, patterns ...string) {
 }
 
 func freeAddr(t *testing.T) string {
-	addrs, err := proc.FreeAddrs(1)
+	addrs, err := local.FreeAddrs(1)
 	must(t, err)
 	return addrs[0]
 }
@@ -79,13 +79,13 @@ func cached(t *testing.T, name string) string {
 
 // process is a server that can be killed and started again.
 type process struct {
-	*proc.Process
+	*local.Process
 	t    *testing.T
-	spec proc.Spec
+	spec local.Spec
 }
 
 func start(t *testing.T, path string, args ...string) *process {
-	p := &process{t: t, spec: proc.Spec{Name: filepath.Base(path), Path: path, Args: args, Dir: t.TempDir(), Log: tempFile(t, "")}}
+	p := &process{t: t, spec: local.Spec{Name: filepath.Base(path), Path: path, Args: args, Dir: t.TempDir(), Log: tempFile(t, "")}}
 	p.restart()
 	t.Cleanup(func() {
 		p.Kill()
@@ -101,7 +101,7 @@ func (p *process) restart() {
 		p.Kill()
 	}
 	var err error
-	p.Process, err = proc.Start(p.spec)
+	p.Process, err = local.Start(p.spec)
 	must(p.t, err)
 }
 
