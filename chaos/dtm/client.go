@@ -52,7 +52,7 @@ func (v *verdict) value() history.Value {
 func (s *System) query(ctx context.Context, servers []string, gid string) (v verdict, err error) {
 	for _, at := range servers {
 		v = verdict{}
-		err = web.Request{Client: s.http, URL: at + "/query?gid=" + url.QueryEscape(gid)}.Decode(ctx, &v)
+		err = web.Request{Client: &s.http, URL: at + "/query?gid=" + url.QueryEscape(gid)}.Decode(ctx, &v)
 		v.Gid = gid
 		if err == nil {
 			break
@@ -66,7 +66,7 @@ var errNo = errors.New("refused")
 
 // post sends one of DTM's requests. nil is its Yes, errNo its No; all else leaves open what became of it.
 func (s *System) post(ctx context.Context, at string, body any) error {
-	status, said, err := web.Request{Client: s.http, Method: http.MethodPost, URL: at, JSON: body}.Send(ctx)
+	status, said, err := web.Request{Client: &s.http, Method: http.MethodPost, URL: at, JSON: body}.Send(ctx)
 	switch {
 	case err != nil, status == http.StatusOK:
 		return err

@@ -207,7 +207,7 @@ func (l *lane) tries(ctx context.Context, p plan, branch, path, account string) 
 	}
 	q := url.Values{"gid": {p.Gid}, "trans_type": {"tcc"}, "branch_id": {branch}, "op": {"try"}}
 	try := l.d.Regions[region].Tap.URL() + "/" + path + "/try?" + q.Encode()
-	return web.Request{Client: l.http, Method: http.MethodPost, URL: try, Body: []byte(payload), Limit: tryLimit}.Decode(ctx, nil)
+	return web.Request{Client: &l.http, Method: http.MethodPost, URL: try, Body: []byte(payload), Limit: tryLimit}.Decode(ctx, nil)
 }
 
 // submit asks for the commit. Where it is not answered, the client asks for the opposite, as most of DTM's SDKs do: DTM must

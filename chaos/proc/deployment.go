@@ -188,7 +188,7 @@ type Deployment struct {
 // New starts a deployment. The caller closes it, also after an error.
 func New(ctx context.Context, cfg Config) (*Deployment, error) {
 	d := &Deployment{cfg: cfg, Participant: &ours, Opened: map[string]int64{}, currency: map[string]string{}}
-	d.launcher = &local.Deployment{Bin: cfg.Bin, Dir: cfg.Dir, WorkDir: cfg.Dir, Env: cfg.Env, Limit: d.startLimit(), CoordinatorsFirst: true, RepeatRegistration: true}
+	d.launcher = &local.Deployment{Bin: cfg.Bin, Dir: cfg.Dir, WorkDir: cfg.Dir, Env: cfg.Env, Limit: d.startLimit(), CoordinatorsFirst: true, RepeatCommands: true}
 	d.numbers.byID = map[string]int{}
 	if cfg.Participant != nil {
 		d.Participant, d.Foreign = cfg.Participant, true

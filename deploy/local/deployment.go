@@ -41,8 +41,8 @@ type Deployment struct {
 	Exists bool
 	// CoordinatorsFirst starts a region's services once its coordinators are ready. Otherwise the services listen first.
 	CoordinatorsFirst bool
-	// RepeatRegistration repeats a failed registration until Limit. Otherwise it is reported at once.
-	RepeatRegistration bool
+	// RepeatCommands repeats a failed creation or registration until Limit. Otherwise it is reported at once.
+	RepeatCommands bool
 
 	Arbiter      []*Node
 	Regions      []*Region
@@ -115,16 +115,16 @@ func WriteRegionsFile(path string, file topology.File) error {
 	return os.WriteFile(path, text, 0o600)
 }
 
-// Start starts the arbiter, creates the deployment, starts the regions and registers the participants.
+// Start starts the arbiter and the brokers, creates the deployment, starts the regions and registers the participants.
 // It skips running nodes and lost regions. The caller stops the nodes, also after an error.
 func (d *Deployment) Start(ctx context.Context) error {
 	ctx, abort := context.WithCancelCause(ctx)
 	defer abort(nil)
-	if err := d.startArbiter(ctx, abort); err != nil {
+	if err := d.startStores(ctx, abort); err != nil {
 		return err
 	}
 	if !d.Exists {
-		if err := d.repeat(ctx, "region", "init", "--regions", strings.Join(d.Names(), ",")); err != nil {
+		if err := d.setUp(ctx, "region", "init", "--timeout", cmp.Or(d.Limit, StartLimit).String(), "--regions", strings.Join(d.Names(), ",")); err != nil {
 			return fmt.Errorf("create the deployment: %w", err)
 		}
 	}
@@ -143,16 +143,21 @@ func (d *Deployment) Start(ctx context.Context) error {
 	return d.Register(ctx, d.Participants...)
 }
 
-// startArbiter calls abort if a member ends before ctx does.
-func (d *Deployment) startArbiter(ctx context.Context, abort func(error)) error {
-	for _, member := range d.Arbiter {
-		if slices.ContainsFunc(d.Regions, func(r *Region) bool { return r.IsLost && r.Member == member }) {
-			continue
+// startStores calls abort if one of them ends before ctx does. A store that has failed looks ready if another program has its port.
+func (d *Deployment) startStores(ctx context.Context, abort func(error)) error {
+	stores := slices.Clone(d.Arbiter)
+	for _, r := range d.Regions {
+		if r.IsLost {
+			stores = slices.DeleteFunc(stores, func(n *Node) bool { return n == r.Member })
+		} else {
+			stores = append(stores, r.Broker)
 		}
-		if err := member.ensure(ctx, ""); err != nil {
+	}
+	for _, store := range withoutNil(stores) {
+		if err := store.ensure(ctx, ""); err != nil {
 			return err
 		}
-		process := member.Process()
+		process := store.Process()
 		go func() {
 			select {
 			case <-process.Done():
@@ -173,18 +178,13 @@ func (d *Deployment) Names() (names []string) {
 }
 
 // Register registers participants.
-func (d *Deployment) Register(ctx context.Context, all ...Participant) (err error) {
+func (d *Deployment) Register(ctx context.Context, all ...Participant) error {
 	for _, p := range all {
 		args := []string{"participant", "set", p.Name, "--account-field", p.AccountField, "--endpoint", strings.Join(p.Endpoints, ",")}
 		if p.Placement != "" {
 			args = append(args, "--placement", p.Placement)
 		}
-		if d.RepeatRegistration {
-			err = d.repeat(ctx, args...)
-		} else {
-			_, err = d.Run(ctx, args...)
-		}
-		if err != nil {
+		if err := d.setUp(ctx, args...); err != nil {
 			return fmt.Errorf("register %s: %w", p.Name, err)
 		}
 	}
@@ -198,14 +198,14 @@ func (d *Deployment) Run(ctx context.Context, args ...string) (string, error) {
 	return output(cmd)
 }
 
-// repeat runs a command until it succeeds, because the servers may still be starting.
-func (d *Deployment) repeat(ctx context.Context, args ...string) error {
+// setUp runs a command, and with RepeatCommands until it succeeds.
+func (d *Deployment) setUp(ctx context.Context, args ...string) error {
 	for deadline := time.Now().Add(cmp.Or(d.Limit, StartLimit)); ; time.Sleep(200 * time.Millisecond) {
 		out, err := d.Run(ctx, args...)
 		if err == nil {
 			return nil
 		}
-		if time.Now().After(deadline) || ctx.Err() != nil {
+		if !d.RepeatCommands || time.Now().After(deadline) || ctx.Err() != nil {
 			return errors.Join(context.Cause(ctx), fmt.Errorf("%w\n%s", err, out))
 		}
 	}

@@ -65,15 +65,36 @@ func TestStartSkipsRunningNodesAndLostRegions(t *testing.T) {
 	}
 }
 
-// The other listener makes the member look ready.
-func TestStartNamesAnArbitersPortThatIsTaken(t *testing.T) {
-	d := twoRegions(t)
-	other, err := net.Listen("tcp", d.Arbiter[0].Addr)
-	noError(t, err)
-	if err := d.Start(t.Context()); err == nil || !strings.Contains(err.Error(), "address already in use") {
-		t.Errorf("got %v", err)
+// The other listener makes the store look ready.
+func TestStartNamesAPortThatIsTaken(t *testing.T) {
+	for i := range 2 {
+		d := twoRegions(t)
+		store := []*Node{d.Arbiter[0], d.Regions[0].Broker}[i]
+		other, err := net.Listen("tcp", store.Addr)
+		noError(t, err)
+		if err := d.Start(t.Context()); err == nil || !strings.Contains(err.Error(), "address already in use") {
+			t.Errorf("%s: got %v", store.Name, err)
+		}
+		noError(t, other.Close())
 	}
-	noError(t, other.Close())
+}
+
+func TestAMigrationMayInstallTheProgram(t *testing.T) {
+	bin, err := build.Programs("")
+	noError(t, err)
+	a, err := FreeAddrs(1)
+	noError(t, err)
+	d := &Deployment{Bin: t.TempDir(), Dir: t.TempDir()}
+	s, err := d.Service("app", Recipe{
+		Migrate: []string{"ln", "-s", filepath.Join(bin, "lockstep-participants"), filepath.Join(d.Bin, "installed")},
+		Command: []string{"installed", "wallet", "--db", "sqlite:{dir}/db", "--listen", "{listen}"},
+	}, Placeholders{Listen: a[0], Dir: t.TempDir()})
+	noError(t, err)
+	defer s.Kill()
+	noError(t, d.StartService(t.Context(), s))
+	if s.Refuses() {
+		t.Error("the service does not listen")
+	}
 }
 
 func TestAFailedStartQuotesTheLogWithoutPasswords(t *testing.T) {

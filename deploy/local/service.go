@@ -30,10 +30,9 @@ func (d *Deployment) Service(name string, r Recipe, values Placeholders) (*Servi
 	env = append(env, d.Env...)
 	node := func(name string, command []string, addr, ready string) *Node {
 		args, expandErr := values.Expand(command)
-		program, findErr := FindProgram(d.Bin, args[0])
-		program, absErr := filepath.Abs(program)
-		err = cmp.Or(err, expandErr, findErr, absErr)
-		n := d.Node(name, Command{Program: program, Args: args[1:], Addr: addr, Ready: ready})
+		err = cmp.Or(err, expandErr)
+		n := d.Node(name, Command{Args: args[1:], Addr: addr, Ready: ready})
+		n.Spec.Path = args[0]
 		n.Spec.Env = env
 		return n
 	}
@@ -48,7 +47,18 @@ func (d *Deployment) Service(name string, r Recipe, values Placeholders) (*Servi
 		if err := os.MkdirAll(values.Dir, 0o700); err != nil {
 			return err
 		}
-		return values.Migrate(ctx, r.Migrate, env, d.Bin, filepath.Join(d.Dir, name+"-migrate.log"))
+		if err := values.Migrate(ctx, r.Migrate, env, d.Bin, filepath.Join(d.Dir, name+"-migrate.log")); err != nil {
+			return err
+		}
+		for _, n := range withoutNil([]*Node{s.application, s.Node}) { // The migration may have installed the programs.
+			program, findErr := FindProgram(d.Bin, n.Spec.Path)
+			program, err := filepath.Abs(program)
+			if err := cmp.Or(findErr, err); err != nil {
+				return err
+			}
+			n.Program(program)
+		}
+		return nil
 	}
 	return s, nil
 }

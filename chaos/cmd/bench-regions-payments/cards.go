@@ -100,5 +100,5 @@ func (m *merchants) post(ctx context.Context, address, merchant, body string) (i
 	now := strconv.FormatInt(time.Now().Unix(), 10)
 	signature := ed25519.Sign(m.key, []byte(strings.Join([]string{merchant, now, http.MethodPost, "/v1/payments", body}, "\n")))
 	header := map[string]string{"Lockstep-Merchant": merchant, "Lockstep-Timestamp": now, "Lockstep-Signature": base64.StdEncoding.EncodeToString(signature)}
-	return web.Request{Client: m.client, Method: http.MethodPost, URL: "http://" + address + "/v1/payments", Header: header, Body: []byte(body)}.Send(ctx)
+	return web.Request{Client: &m.client, Method: http.MethodPost, URL: "http://" + address + "/v1/payments", Header: header, Body: []byte(body)}.Send(ctx)
 }

@@ -177,7 +177,6 @@ func (b *Bed) open(ctx context.Context) (err error) {
 	next := func() string { s := a[0]; a = a[1:]; return s }
 	d := &local.Deployment{Bin: b.o.Bin, Dir: b.dir, WorkDir: b.dir, CoordinatorsFirst: true}
 	b.launcher = d
-	b.defers(d.Stop)
 	d.Arbiter = d.Members(local.Member{Name: "arbiter", Client: next(), Peer: next()})
 	if b.Arbiter, err = b.link(d.Arbiter[0].Addr); err != nil {
 		return err
@@ -193,6 +192,7 @@ func (b *Bed) open(ctx context.Context) (err error) {
 		return err
 	}
 	d.File, d.Participants = b.Regions[0].File, []local.Participant{wallet}
+	b.defers(d.Stop)
 	return d.Start(ctx)
 }
 

@@ -129,9 +129,11 @@ func (d *dev) lose(ctx context.Context, ask Request) (_ string, err error) {
 }
 
 func (d *dev) bringBack(ctx context.Context, ask Request) (done string, err error) {
-	if err := d.launcher.StartRegion(ctx, d.region(ask.Region)); err != nil {
-		d.region(ask.Region).Kill()
-		return "", err
+	if r := d.region(ask.Region); !r.Coordinators[0].Alive() {
+		if err := d.launcher.StartRegion(ctx, r); err != nil {
+			r.Kill()
+			return "", err
+		}
 	}
 	done = fmt.Sprintf("Region %s runs again.\n", ask.Region)
 	if !ask.Manual {

@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/deploy/local"
@@ -52,7 +53,11 @@ func (e *embedded) start(ctx context.Context, failed func(error)) error {
 		local.Replicated(e.GatewayParticipant, e.Region+"=http://"+e.GatewayListen),
 	}
 	if err := d.Start(ctx); err != nil {
-		region.Kill()
+		for _, child := range slices.Backward(region.Nodes()) {
+			if child.Alive() {
+				err = errors.Join(err, child.Stop())
+			}
+		}
 		return fmt.Errorf("start the embedded coordinator: %w", err)
 	}
 	for _, child := range region.Nodes() {
