@@ -9,6 +9,7 @@ import (
 	"math/rand/v2"
 
 	"github.com/lockstep-tx/lockstep/participants/sqldb"
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 // The classes that are planted in a region's journal.
@@ -158,20 +159,17 @@ func Freeze(ctx context.Context, db *sql.DB, d sqldb.Dialect, origin, slot int) 
 func RewindJournal(ctx context.Context, db *sql.DB, d sqldb.Dialect, n int) (gids []string, err error) {
 	err = sqldb.InTx(ctx, db, func(tx *sql.Tx) error {
 		gids = nil
-		rows, err := tx.QueryContext(ctx, d.Q("SELECT gid, slot FROM lockstep_journal ORDER BY id DESC LIMIT ?"), n)
-		if err != nil {
-			return err
-		}
 		slots := map[int]bool{}
-		for rows.Next() {
+		err := sqlrows.Each(ctx, tx, d.Q("SELECT gid, slot FROM lockstep_journal ORDER BY id DESC LIMIT ?"), []any{n}, func(rows *sql.Rows) error {
 			var gid []byte
 			var slot int
 			if err := rows.Scan(&gid, &slot); err != nil {
-				return errors.Join(err, rows.Close())
+				return err
 			}
 			gids, slots[slot] = append(gids, string(gid)), true
-		}
-		if err := errors.Join(rows.Err(), rows.Close()); err != nil {
+			return nil
+		})
+		if err != nil {
 			return err
 		}
 		j := inJournal{ctx: ctx, tx: tx, d: d}

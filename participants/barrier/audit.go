@@ -10,6 +10,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/participants/internal/outcome"
 	"github.com/lockstep-tx/lockstep/region/rowdiff"
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 // This file exposes the barrier's own tables to drift detection.
@@ -65,11 +66,10 @@ func (b *Barrier) AuditNewest(ctx context.Context, since, from time.Time) (Audit
 
 // audit reads the barrier rows that match a further condition.
 func (b *Barrier) audit(ctx context.Context, since time.Time, within string) (out Audit, err error) {
-	reader := &Barrier{db: Reading(b.db)}
 	out.Fences, err = b.Fences(ctx)
 	branches := func(where string, args ...any) (keys []BranchKey) {
 		query := "SELECT DISTINCT gid, branch_id FROM " + b.Table() + " r WHERE op IN ('try', 'confirm', 'cancel') AND " + where + within + " ORDER BY gid, branch_id LIMIT 1000"
-		err = errors.Join(err, reader.each(ctx, query, args, func(rows *sql.Rows) error {
+		err = errors.Join(err, sqlrows.Each(ctx, Reading(b.db), query, args, func(rows *sql.Rows) error {
 			var k BranchKey
 			err := rows.Scan(&k.Gid, &k.Branch)
 			keys = append(keys, k)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
 	"github.com/lockstep-tx/lockstep/region/rowdiff"
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 // DamagedReleases lists the rows of ReleaseFaults.
@@ -36,7 +37,7 @@ func (b *Barrier) ReleaseFaults(ctx context.Context) (damaged []SlotEpoch, fault
 func (b *Barrier) eachDamagedRelease(ctx context.Context, visit func(SlotEpoch, []rowdiff.Difference)) error {
 	query := fmt.Sprintf(`SELECT slot, epoch, let_go, snapshot FROM %[1]s WHERE length(snapshot) <= %[2]d
 		OR (SELECT sum(length(snapshot)) FROM %[1]s WHERE length(snapshot) > %[2]d) <= %[3]d`, b.beside("released"), smallSnapshotBytes, largeSnapshotsBytesMax)
-	err := bulk.EachRow(ctx, Reading(b.db), query, nil, func(rows *sql.Rows) error {
+	err := sqlrows.Each(ctx, Reading(b.db), query, nil, func(rows *sql.Rows) error {
 		var at SlotEpoch
 		var letGo int
 		var raw []byte

@@ -13,6 +13,7 @@ import (
 	"github.com/lockstep-tx/lockstep/participants/internal/sqlformat"
 	"github.com/lockstep-tx/lockstep/region/format"
 	"github.com/lockstep-tx/lockstep/region/history"
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 // Block stops the debits of an account whose state is known to be incomplete, so that the rest of its slot can be used.
@@ -77,7 +78,7 @@ func (b *Barrier) Isolate(ctx context.Context, tx *sql.Tx, account string, work 
 // Blocks returns one active block for each blocked account, with only the gid of its branch.
 func (b *Barrier) Blocks(ctx context.Context) ([]Block, error) {
 	var blocks []Block
-	err := bulk.EachRow(ctx, Reading(b.db), b.blocksQuery(b.dialect.arg(1), ""), b.blockEndedArgs(), func(rows *sql.Rows) error {
+	err := sqlrows.Each(ctx, Reading(b.db), b.blocksQuery(b.dialect.arg(1), ""), b.blockEndedArgs(), func(rows *sql.Rows) error {
 		block, err := scanBlock(rows)
 		blocks = append(blocks, block)
 		return err

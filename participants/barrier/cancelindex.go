@@ -8,6 +8,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
 	"github.com/lockstep-tx/lockstep/participants/internal/sqlformat"
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 // This file lets ReadEnded find old cancels without reading the rows between them. It uses a partial index, which MySQL lacks.
@@ -47,7 +48,7 @@ func (b *Barrier) hasCancelIndex(ctx context.Context, q bulk.Querier) (exists bo
 	} else if b.kind == MySQL {
 		return false, nil
 	}
-	err := bulk.EachRow(ctx, q, query, []any{name}, func(*sql.Rows) error {
+	err := sqlrows.Each(ctx, q, query, []any{name}, func(*sql.Rows) error {
 		exists = true
 		return nil
 	})

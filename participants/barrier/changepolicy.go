@@ -5,13 +5,14 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 // Fences returns every fence row with its at-risk policy.
 func (b *Barrier) Fences(ctx context.Context) ([]FenceState, error) {
 	out := []FenceState{}
-	reader := &Barrier{db: Reading(b.db)}
-	err := reader.each(ctx, "SELECT slot, epoch, home_epoch, copied, floor_ms, risk, cap, risk_epoch FROM "+b.dialect.fence(), nil, func(rows *sql.Rows) error {
+	err := sqlrows.Each(ctx, Reading(b.db), "SELECT slot, epoch, home_epoch, copied, floor_ms, risk, cap, risk_epoch FROM "+b.dialect.fence(), nil, func(rows *sql.Rows) error {
 		var f FenceState
 		err := rows.Scan(&f.Slot, &f.Epoch, &f.HomeEpoch, &f.Replica, &f.FloorMillis, &f.Policy.Risk, &f.Policy.Cap, &f.Policy.Since)
 		out = append(out, f)

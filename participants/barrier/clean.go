@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/region/slot"
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 	"github.com/lockstep-tx/lockstep/region/storecheck"
 )
 
@@ -148,7 +149,7 @@ func (c *cleaning) timed(ctx context.Context) error {
 	query := "SELECT DISTINCT gid FROM " + table + " WHERE gid > " + c.b.dialect.arg(1) + " AND gid < " + c.b.dialect.arg(2) + " ORDER BY gid LIMIT " + fmt.Sprint(c.o.Batch)
 	after, end := slot.GidPrefix, slot.FirstGid(time.UnixMilli(highest+1))
 	for {
-		gids, err := texts(ctx, c.b.db, query, after, end)
+		gids, err := sqlrows.Column[string](ctx, c.b.db, query, after, end)
 		if err != nil || len(gids) == 0 {
 			return err
 		}
@@ -349,21 +350,4 @@ func (c *cleaning) once(ctx context.Context, f func(tx *sql.Tx) error) error {
 		return err
 	}
 	return guard.commitChange(ctx, tx)
-}
-
-func texts(ctx context.Context, db *sql.DB, query string, args ...any) ([]string, error) {
-	rows, err := db.QueryContext(ctx, query, args...)
-	if err != nil {
-		return nil, err
-	}
-	defer rows.Close()
-	var out []string
-	for rows.Next() {
-		var s string
-		if err := rows.Scan(&s); err != nil {
-			return nil, err
-		}
-		out = append(out, s)
-	}
-	return out, rows.Err()
 }

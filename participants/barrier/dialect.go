@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 // Dialect names a kind of database.
@@ -184,20 +185,7 @@ func (g generic) insert(ctx context.Context, tx *sql.Tx, verb, suffix string, m 
 
 // rows reads the branch's rows under the member's barrier_id.
 func (g generic) rows(ctx context.Context, tx *sql.Tx, m *member, how string) (map[string]string, error) {
-	rows, err := tx.QueryContext(ctx, "SELECT op, reason FROM "+g.tableName+" WHERE gid = ? AND branch_id = ? AND barrier_id = ?"+how, m.gid, m.branch, m.barrierID)
-	if err != nil {
-		return nil, err
-	}
-	defer rows.Close()
-	out := map[string]string{}
-	for rows.Next() {
-		var op, reason string
-		if err := rows.Scan(&op, &reason); err != nil {
-			return nil, err
-		}
-		out[op] = reason
-	}
-	return out, rows.Err()
+	return sqlrows.Map[string, string](ctx, tx, "SELECT op, reason FROM "+g.tableName+" WHERE gid = ? AND branch_id = ? AND barrier_id = ?"+how, m.gid, m.branch, m.barrierID)
 }
 
 func (g generic) enterWith(ctx context.Context, tx *sql.Tx, locks []lock, members []member, verb, suffix string, claim func(*member) (bool, error)) (*facts, error) {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
 	"github.com/lockstep-tx/lockstep/region/history"
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 // This file copies the rows of ended TCC branches to another region, in the order in which they were written.
@@ -85,7 +86,7 @@ func (b *Barrier) ReadEnded(ctx context.Context, tx *sql.Tx, read history.Read, 
 func (b *Barrier) rowsBetween(ctx context.Context, tx *sql.Tx, after, through int64, condition string, args ...any) (found []Row, _ int64, _ error) {
 	query := fmt.Sprintf("SELECT %s, id FROM %s WHERE id > %s AND id <= %s AND %s ORDER BY id LIMIT %d",
 		rowColumns, b.Table(), b.dialect.arg(1), b.dialect.arg(2), condition, endedPerPage)
-	err := bulk.EachRow(ctx, tx, query, append([]any{after, through}, args...), func(rows *sql.Rows) error {
+	err := sqlrows.Each(ctx, tx, query, append([]any{after, through}, args...), func(rows *sql.Rows) error {
 		var r Row
 		var id int64
 		err := rows.Scan(append(r.fields(), &id)...)

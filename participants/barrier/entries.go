@@ -9,6 +9,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
 	"github.com/lockstep-tx/lockstep/participants/internal/outcome"
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 // This file reads the rows that package replicated has replaced, as if they were stored. replace.go deletes them.
@@ -86,10 +87,10 @@ func (b *Barrier) branchesOfSlot(ctx context.Context, tx *sql.Tx, slot int) (key
 	}
 	const columns = "SELECT e.gid, e.branch_id, e.account FROM "
 	own := " WHERE " + b.entries.own(b.dialect.arg(1))
-	err := bulk.EachRow(ctx, tx, columns+"lockstep_entry e"+own+" AND e.state = 'pending' ORDER BY e.changed_ms", []any{b.entries.participant}, add)
+	err := sqlrows.Each(ctx, tx, columns+"lockstep_entry e"+own+" AND e.state = 'pending' ORDER BY e.changed_ms", []any{b.entries.participant}, add)
 	if err == nil && b.entries.isReplacing() {
 		query := columns + "lockstep_account a JOIN lockstep_entry e ON e.participant = a.participant AND e.account = a.id" + own + " AND a.slot = " + b.dialect.arg(2) + " AND e.state = 'posted'"
-		err = bulk.EachRow(ctx, tx, query, []any{b.entries.participant, slot}, add)
+		err = sqlrows.Each(ctx, tx, query, []any{b.entries.participant, slot}, add)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("read the entries of slot %d: %w", slot, err)

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 // This file deletes the rows of old branches for a participant that remembers their outcomes itself. Others use Clean.
@@ -26,7 +26,7 @@ func (b *Barrier) RowsBefore(ctx context.Context, before time.Time, after int64,
 	if before.After(future) {
 		future = before
 	}
-	err = bulk.EachRow(ctx, Reading(b.db), query, []any{b.dialect.timeArg(before), after, b.dialect.timeArg(future)}, func(rows *sql.Rows) error {
+	err = sqlrows.Each(ctx, Reading(b.db), query, []any{b.dialect.timeArg(before), after, b.dialect.timeArg(future)}, func(rows *sql.Rows) error {
 		var r Row
 		var id int64
 		var isYoung sql.NullBool

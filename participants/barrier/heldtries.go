@@ -5,6 +5,8 @@ import (
 	"database/sql"
 	"encoding/json"
 	"fmt"
+
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 // Snapshots above smallSnapshotBytes may have a slot's whole history. Beyond largeSnapshotsBytesMax of them, a scan is cheaper.
@@ -46,7 +48,7 @@ func (b *Barrier) HeldTries(ctx context.Context, slots []int, held []BranchKey) 
 
 // releasedTries returns the tries that were open when their slots were released or demoted.
 func (b *Barrier) releasedTries(ctx context.Context, where string) (open []BranchKey, _ error) {
-	err := b.each(ctx, "SELECT snapshot FROM "+b.beside("released")+where, nil, func(rows *sql.Rows) (err error) {
+	err := sqlrows.Each(ctx, b.db, "SELECT snapshot FROM "+b.beside("released")+where, nil, func(rows *sql.Rows) (err error) {
 		var raw []byte
 		if err := rows.Scan(&raw); err != nil {
 			return err

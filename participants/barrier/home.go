@@ -11,6 +11,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
 	"github.com/lockstep-tx/lockstep/region/history"
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 // This file is what happens to a slot's accounts when their home changes (DESIGN section 7, ADR 8): released here, adopted
@@ -148,22 +149,14 @@ func slotsOf(homes []Home) []int {
 
 // State reads all fence rows.
 func (b *Barrier) State(ctx context.Context) ([]Home, error) {
-	rows, err := b.db.QueryContext(ctx, "SELECT slot, epoch, copied FROM "+b.dialect.fence()+" ORDER BY slot")
-	if err != nil {
-		return nil, err
-	}
-	defer rows.Close()
-	var out []Home
-	for rows.Next() {
-		var h Home
+	return sqlrows.Collect(ctx, b.db, "SELECT slot, epoch, copied FROM "+b.dialect.fence()+" ORDER BY slot", nil, func(rows *sql.Rows, h *Home) error {
 		var copied bool
 		if err := rows.Scan(&h.Slot, &h.Epoch, &copied); err != nil {
-			return nil, err
+			return err
 		}
 		h.Here = !copied
-		out = append(out, h)
-	}
-	return out, rows.Err()
+		return nil
+	})
 }
 
 // Release ends the home of a slot here: the fence row goes to epoch, which refuses every call of before, and says copy.

@@ -11,6 +11,8 @@ import (
 	"io"
 	"slices"
 	"strings"
+
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 // This file is how barrier rows travel with their accounts. A slot may have had a hundred thousand of them since the last cleaning, and
@@ -19,21 +21,11 @@ import (
 // rowsOf reads the barrier rows of the branches that touched a slot's accounts. None is left out, however long ago its branch ended:
 // a copy has the row of what was applied to it and not the try's, which a client's late repeat must meet. Cleaning ends them.
 func (b *Barrier) rowsOf(ctx context.Context, tx *sql.Tx, slot int) ([]Row, error) {
-	rows, err := tx.QueryContext(ctx, "SELECT r.trans_type, r.gid, r.branch_id, r.op, r.barrier_id, r.reason FROM "+b.beside("touched")+" t JOIN "+b.dialect.table()+
-		" r ON r.gid = t.gid AND r.branch_id = t.branch_id WHERE t.slot = "+b.dialect.arg(1)+" ORDER BY r.id", slot)
+	out, err := sqlrows.Collect(ctx, tx, "SELECT r.trans_type, r.gid, r.branch_id, r.op, r.barrier_id, r.reason FROM "+b.beside("touched")+" t JOIN "+b.dialect.table()+
+		" r ON r.gid = t.gid AND r.branch_id = t.branch_id WHERE t.slot = "+b.dialect.arg(1)+" ORDER BY r.id", []any{slot}, func(rows *sql.Rows, r *Row) error {
+		return rows.Scan(&r.TransType, &r.Gid, &r.BranchID, &r.Op, &r.BarrierID, &r.Reason)
+	})
 	if err != nil {
-		return nil, err
-	}
-	defer rows.Close()
-	var out []Row
-	for rows.Next() {
-		var r Row
-		if err := rows.Scan(&r.TransType, &r.Gid, &r.BranchID, &r.Op, &r.BarrierID, &r.Reason); err != nil {
-			return nil, err
-		}
-		out = append(out, r)
-	}
-	if err := rows.Err(); err != nil {
 		return nil, err
 	}
 	keys, err := b.branchesOfSlot(ctx, tx, slot)

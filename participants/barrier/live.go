@@ -9,6 +9,7 @@ import (
 	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
 	"github.com/lockstep-tx/lockstep/region/format"
 	"github.com/lockstep-tx/lockstep/region/history"
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 // This file decides what a release or a demotion records: everything, or only what is live.
@@ -153,7 +154,7 @@ func (b *Barrier) onlyLive(ctx context.Context, take TakeLiveFunc) letGoFunc {
 // EditReleased replaces the participant's data in a slot's stored releases and evidence. edit returns nil to keep it.
 func (b *Barrier) EditReleased(ctx context.Context, tx *sql.Tx, slot int, edit func(json.RawMessage) (json.RawMessage, error)) error {
 	a, edited := b.dialect.arg, map[int64][]byte{}
-	err := bulk.EachRow(ctx, tx, "SELECT snapshot FROM "+b.beside("released")+" WHERE slot = "+a(1), []any{slot}, func(rows *sql.Rows) (err error) {
+	err := sqlrows.Each(ctx, tx, "SELECT snapshot FROM "+b.beside("released")+" WHERE slot = "+a(1), []any{slot}, func(rows *sql.Rows) (err error) {
 		var raw []byte
 		if err := rows.Scan(&raw); err != nil {
 			return err

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 // together says whether members can be entered as sets: nothing is raised.
@@ -83,21 +85,17 @@ func (d mysqlDialect) readFences(ctx context.Context, tx *sql.Tx, locks []lock, 
 	for i, l := range locks {
 		slots[i] = l.slot
 	}
-	rows, err := tx.QueryContext(ctx, "SELECT slot, epoch, floor_ms, copied, risk, cap, risk_epoch FROM "+d.fenceName+
-		" FORCE INDEX (PRIMARY) WHERE slot IN (?"+strings.Repeat(", ?", len(slots)-1)+") ORDER BY slot"+how, slots...)
-	if err != nil {
-		return err
-	}
-	defer rows.Close()
-	for rows.Next() {
+	err := sqlrows.Each(ctx, tx, "SELECT slot, epoch, floor_ms, copied, risk, cap, risk_epoch FROM "+d.fenceName+
+		" FORCE INDEX (PRIMARY) WHERE slot IN (?"+strings.Repeat(", ?", len(slots)-1)+") ORDER BY slot"+how, slots, func(rows *sql.Rows) error {
 		var slot int
 		var row fenceRow
 		if err := rows.Scan(&slot, &row.epoch, &row.floor, &row.copied, &row.policy.Risk, &row.policy.Cap, &row.policy.Since); err != nil {
 			return err
 		}
 		f.fences[slot] = row
-	}
-	if err := rows.Err(); err != nil {
+		return nil
+	})
+	if err != nil {
 		return err
 	}
 	for _, l := range locks {
@@ -160,14 +158,9 @@ func (d mysqlDialect) each(ctx context.Context, tx *sql.Tx, members []member, wh
 	if n == 0 {
 		return nil
 	}
-	rows, err := tx.QueryContext(ctx, "SELECT m.n, b.op, b.reason, b.id FROM (SELECT ? AS n, ? AS gid, ? AS branch_id, ? AS op, ? AS barrier_id"+
+	return sqlrows.Each(ctx, tx, "SELECT m.n, b.op, b.reason, b.id FROM (SELECT ? AS n, ? AS gid, ? AS branch_id, ? AS op, ? AS barrier_id"+
 		strings.Repeat(" UNION ALL SELECT ?, ?, ?, ?, ?", n-1)+") m STRAIGHT_JOIN "+d.tableName+
-		" b ON b.gid = m.gid COLLATE utf8mb4_bin AND b.branch_id = m.branch_id COLLATE utf8mb4_bin AND b.barrier_id = m.barrier_id COLLATE utf8mb4_bin"+on+how, args...)
-	if err != nil {
-		return err
-	}
-	defer rows.Close()
-	for rows.Next() {
+		" b ON b.gid = m.gid COLLATE utf8mb4_bin AND b.branch_id = m.branch_id COLLATE utf8mb4_bin AND b.barrier_id = m.barrier_id COLLATE utf8mb4_bin"+on+how, args, func(rows *sql.Rows) error {
 		var i int
 		var op, reason string
 		var id int64
@@ -175,6 +168,6 @@ func (d mysqlDialect) each(ctx context.Context, tx *sql.Tx, members []member, wh
 			return err
 		}
 		f(i, op, reason, id)
-	}
-	return rows.Err()
+		return nil
+	})
 }

@@ -3,11 +3,11 @@ package barrier
 import (
 	"context"
 	"database/sql"
-	"errors"
 	"fmt"
 	"math"
 
 	"github.com/lockstep-tx/lockstep/participants/internal/checkfence"
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 // ResetFences returns slots that a conformance check has raised to their initial state.
@@ -46,18 +46,5 @@ func (b *Barrier) ResetFences(ctx context.Context, slots []int) error {
 }
 
 func (b *Barrier) fenceEpochs(ctx context.Context, tx *sql.Tx) (epochs map[int]int64, err error) {
-	rows, err := tx.QueryContext(ctx, "SELECT slot, epoch FROM "+b.dialect.fence())
-	if err != nil {
-		return nil, err
-	}
-	defer func() { err = errors.Join(err, rows.Close()) }()
-	epochs = map[int]int64{}
-	for rows.Next() {
-		var fence SlotEpoch
-		if err := rows.Scan(&fence.Slot, &fence.Epoch); err != nil {
-			return nil, err
-		}
-		epochs[fence.Slot] = fence.Epoch
-	}
-	return epochs, rows.Err()
+	return sqlrows.Map[int, int64](ctx, tx, "SELECT slot, epoch FROM "+b.dialect.fence())
 }

@@ -7,9 +7,9 @@ import (
 	"log/slog"
 	"strings"
 
-	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
 	"github.com/lockstep-tx/lockstep/participants/internal/sqlformat"
 	"github.com/lockstep-tx/lockstep/participants/internal/storeguard"
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 	"github.com/lockstep-tx/lockstep/region/storecheck"
 )
 
@@ -23,7 +23,7 @@ type rosterTable struct{ storeTable }
 func (t rosterTable) ReadRoster(ctx context.Context) (map[string]string, error) {
 	notes := map[string]string{}
 	query := "SELECT name, detail FROM " + t.b.storeTable.Name + " WHERE name LIKE $1 AND commits < $2"
-	err := bulk.EachRow(ctx, t.b.db, query, []any{storecheck.ProcessPrefix + "%", int64(storeguard.Forgotten)}, func(rows *sql.Rows) error {
+	err := sqlrows.Each(ctx, t.b.db, query, []any{storecheck.ProcessPrefix + "%", int64(storeguard.Forgotten)}, func(rows *sql.Rows) error {
 		var name, note string
 		err := rows.Scan(&name, &note)
 		notes[strings.TrimPrefix(name, storecheck.ProcessPrefix)] = note

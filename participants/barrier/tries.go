@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/lockstep-tx/lockstep/participants/internal/outcome"
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 // The states of a branch in the list of tries.
@@ -118,7 +119,7 @@ func (b *Barrier) triesOf(ctx context.Context, gids []any) ([]Try, error) {
 			found[t.BranchKey] = &t
 		}
 	}
-	err = b.each(ctx, "SELECT gid, branch_id FROM "+b.beside("touched")+which+" AND durability = '"+DurabilityGlobal+"'", gids, func(rows *sql.Rows) error {
+	err = sqlrows.Each(ctx, b.db, "SELECT gid, branch_id FROM "+b.beside("touched")+which+" AND durability = '"+DurabilityGlobal+"'", gids, func(rows *sql.Rows) error {
 		var k BranchKey
 		if err := rows.Scan(&k.Gid, &k.Branch); err != nil {
 			return err
@@ -155,18 +156,4 @@ func stateOf(op, reason string) string {
 		return StateCancelled
 	}
 	return ""
-}
-
-func (b *Barrier) each(ctx context.Context, query string, args []any, f func(*sql.Rows) error) error {
-	rows, err := b.db.QueryContext(ctx, query, args...)
-	if err != nil {
-		return err
-	}
-	defer rows.Close()
-	for rows.Next() {
-		if err := f(rows); err != nil {
-			return err
-		}
-	}
-	return rows.Err()
 }

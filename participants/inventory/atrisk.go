@@ -10,6 +10,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/branch"
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 // This file is stock after the loss of a region (ADR 9): an article is treated like an account, and a reservation like a debit.
@@ -130,22 +131,18 @@ func (s Slots) Held(ctx context.Context, db *sql.DB, branches []barrier.BranchKe
 		by[id], holders = k, append(holders, id)
 	}
 	for part := range slices.Chunk(holders, heldAtOnce) {
-		rows, err := db.QueryContext(ctx, s.d.Q("SELECT holder, sku, n FROM inventory_hold WHERE state = 'held' AND holder IN (?"+strings.Repeat(", ?", len(part)-1)+")"), part...)
-		if err != nil {
-			return nil, err
-		}
-		for rows.Next() {
+		err := sqlrows.Each(ctx, db, s.d.Q("SELECT holder, sku, n FROM inventory_hold WHERE state = 'held' AND holder IN (?"+strings.Repeat(", ?", len(part)-1)+")"), part, func(rows *sql.Rows) error {
 			h := held{}
 			if err := rows.Scan(&h.Holder, &h.SKU, &h.N); err != nil {
-				rows.Close()
-				return nil, err
+				return err
 			}
 			k := by[h.Holder]
 			_, has := out[k]
 			several[k] = several[k] || has
 			out[k] = branch.Held{Account: h.SKU, Amount: h.N, Debit: true}
-		}
-		if err := errors.Join(rows.Err(), rows.Close()); err != nil {
+			return nil
+		})
+		if err != nil {
 			return nil, err
 		}
 	}

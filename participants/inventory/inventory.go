@@ -21,6 +21,7 @@ import (
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/sqldb"
 	"github.com/lockstep-tx/lockstep/region/format"
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 // Item is a number of one article.
@@ -250,20 +251,10 @@ func orderHolder(id string) string { return "order:" + id }
 
 // settle ends a hold; an error if there is none.
 func (v *Inventory) settle(ctx context.Context, tx *sql.Tx, holder, state string) error {
-	rows, err := tx.QueryContext(ctx, v.d.Q("SELECT sku, n FROM inventory_hold WHERE holder = ? AND state = 'held' ORDER BY sku"), holder)
+	items, err := sqlrows.Collect(ctx, tx, v.d.Q("SELECT sku, n FROM inventory_hold WHERE holder = ? AND state = 'held' ORDER BY sku"), []any{holder}, func(rows *sql.Rows, it *Item) error {
+		return rows.Scan(&it.SKU, &it.N)
+	})
 	if err != nil {
-		return err
-	}
-	var items []Item
-	for rows.Next() {
-		var it Item
-		if err := rows.Scan(&it.SKU, &it.N); err != nil {
-			rows.Close()
-			return err
-		}
-		items = append(items, it)
-	}
-	if err := errors.Join(rows.Err(), rows.Close()); err != nil {
 		return err
 	}
 	if len(items) == 0 {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/sqldb"
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 // ReserveOrder holds items for an order ahead of its payment, until expires; durable on nil. A repeat of an order that is
@@ -67,20 +68,8 @@ func (v *Inventory) OrderState(ctx context.Context, db *sql.DB, id string) (stat
 
 // Expire releases orders that have lapsed, at most limit of them, and gives how many. One that is being paid stays.
 func (v *Inventory) Expire(ctx context.Context, db *sql.DB, limit int) (int, error) {
-	rows, err := db.QueryContext(ctx, v.d.Q("SELECT id FROM inventory_order WHERE state = 'reserved' AND expires_ms <= ? LIMIT ?"), v.now().UnixMilli(), limit)
+	ids, err := sqlrows.Column[string](ctx, db, v.d.Q("SELECT id FROM inventory_order WHERE state = 'reserved' AND expires_ms <= ? LIMIT ?"), v.now().UnixMilli(), limit)
 	if err != nil {
-		return 0, err
-	}
-	var ids []string
-	for rows.Next() {
-		var id string
-		if err := rows.Scan(&id); err != nil {
-			rows.Close()
-			return 0, err
-		}
-		ids = append(ids, id)
-	}
-	if err := errors.Join(rows.Err(), rows.Close()); err != nil {
 		return 0, err
 	}
 	done := 0
@@ -118,19 +107,15 @@ func (v *Inventory) Read(ctx context.Context, db *sql.DB) (State, error) {
 		return s, err
 	}
 	defer func() { _ = tx.Rollback() }()
-	rows, err := tx.QueryContext(ctx, "SELECT sku, free, held, sold FROM inventory_stock ORDER BY sku")
-	if err != nil {
-		return s, err
-	}
-	defer rows.Close()
-	for rows.Next() {
+	err = sqlrows.Each(ctx, tx, "SELECT sku, free, held, sold FROM inventory_stock ORDER BY sku", nil, func(rows *sql.Rows) error {
 		var a Article
 		if err := rows.Scan(&a.SKU, &a.Free, &a.Held, &a.Sold); err != nil {
-			return s, err
+			return err
 		}
 		s.Articles = append(s.Articles, a)
-	}
-	if err := errors.Join(rows.Err(), rows.Close()); err != nil {
+		return nil
+	})
+	if err != nil {
 		return s, err
 	}
 	err = tx.QueryRowContext(ctx, `SELECT count(CASE WHEN state = 'held' AND holder NOT LIKE 'order:%' THEN 1 END), coalesce(sum(CASE WHEN state = 'held' THEN n END), 0),

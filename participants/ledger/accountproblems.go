@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 // AccountProblems is for package branch. It maps every wallet to the way in which it differs from its definition, or to "".
@@ -29,7 +30,7 @@ func (s Slots) AccountProblemsIn(ctx context.Context, db *sql.DB, wanted func(sl
 		query += " UNION ALL SELECT account FROM {p}definition"
 	}
 	var house, others []string
-	err = each(ctx, tx, s.q(query), nil, func(rows *sql.Rows) error {
+	err = sqlrows.Each(ctx, tx, s.q(query), nil, func(rows *sql.Rows) error {
 		var id string
 		err := rows.Scan(&id)
 		if strings.HasPrefix(id, housePrefix) {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/branch"
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 // This file finds transfers that were altered together with their entries. Both agree then, and only the digest that was written when
@@ -50,7 +51,7 @@ func (l *Ledger) eachAltered(ctx context.Context, q Querier, and string, args []
 		t = nil
 	}
 	for _, order := range []string{" AND legs = 1", " AND legs > 1 ORDER BY id, leg"} { // few have several, and only they are sorted
-		if err := each(ctx, q, l.q(`SELECT id, kind, state, digest, gid, branch, of_id, debit, debit_shard, credit, credit_shard, amount, currency FROM {p}transfer
+		if err := sqlrows.Each(ctx, q, l.q(`SELECT id, kind, state, digest, gid, branch, of_id, debit, debit_shard, credit, credit_shard, amount, currency FROM {p}transfer
 			WHERE kind IN ('hold', 'transfer') AND state <> 'voided'`+and+order), args, func(rows *sql.Rows) error {
 			var row digested
 			var g Leg

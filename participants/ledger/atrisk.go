@@ -9,6 +9,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/mutant"
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 // This file is what an account may do whose region was lost (ADR 9). The policy comes with the branch call (barrier.Policy)
@@ -86,27 +87,14 @@ func (l *Ledger) giveBack(ctx context.Context, tx *sql.Tx, t Transfer) error {
 	if t.call != nil && t.policy().Risk != barrier.RiskLimit {
 		return nil
 	}
-	rows, err := tx.QueryContext(ctx, l.q("SELECT account, epoch, amount FROM {p}at_risk_debit WHERE id = ? ORDER BY account"), t.ID)
-	if err != nil {
-		return err
-	}
 	type part struct {
 		account       string
 		epoch, amount int64
 	}
-	var parts []part
-	for rows.Next() {
-		var p part
-		if err := rows.Scan(&p.account, &p.epoch, &p.amount); err != nil {
-			rows.Close()
-			return err
-		}
-		parts = append(parts, p)
-	}
-	if err := rows.Close(); err != nil {
-		return err
-	}
-	if err := rows.Err(); err != nil {
+	parts, err := sqlrows.Collect(ctx, tx, l.q("SELECT account, epoch, amount FROM {p}at_risk_debit WHERE id = ? ORDER BY account"), []any{t.ID}, func(rows *sql.Rows, p *part) error {
+		return rows.Scan(&p.account, &p.epoch, &p.amount)
+	})
+	if err != nil {
 		return err
 	}
 	for _, p := range parts {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/money"
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 // Buyers is a ledger whose accounts are buyers': a payment moves money from one of them to the house's account of that
@@ -178,18 +179,13 @@ func (b Buyers) Read(ctx context.Context, db *sql.DB) (BuyersState, error) {
 		return s, err
 	}
 	defer func() { _ = tx.Rollback() }()
-	rows, err := tx.QueryContext(ctx, b.q(`SELECT d.id, d.currency, a.dp, a.dq, a.cq + coalesce(u.c, 0) FROM {p}account d
+	err = sqlrows.Each(ctx, tx, b.q(`SELECT d.id, d.currency, a.dp, a.dq, a.cq + coalesce(u.c, 0) FROM {p}account d
 		JOIN (SELECT id, sum(debits_pending) AS dp, sum(debits_posted) AS dq, sum(credits_posted) AS cq FROM {p}account GROUP BY id) a ON a.id = d.id
 		LEFT JOIN (SELECT account, sum(credit) AS c FROM {p}buffer GROUP BY account) u ON u.account = d.id
-		WHERE d.overdraft = 'none' AND d.shard = 0 ORDER BY d.id`))
-	if err != nil {
-		return s, err
-	}
-	defer rows.Close()
-	for rows.Next() {
+		WHERE d.overdraft = 'none' AND d.shard = 0 ORDER BY d.id`), nil, func(rows *sql.Rows) error {
 		var a Buyer
 		if err := rows.Scan(&a.ID, &a.Currency, &a.Frozen, &a.Spent, &a.Deposited); err != nil {
-			return s, err
+			return err
 		}
 		a.Balance = a.Deposited - a.Frozen - a.Spent
 		s.Accounts = append(s.Accounts, a)
@@ -197,8 +193,9 @@ func (b Buyers) Read(ctx context.Context, db *sql.DB) (BuyersState, error) {
 		s.Balance += a.Balance
 		s.Frozen += a.Frozen
 		s.Spent += a.Spent
-	}
-	if err := rows.Err(); err != nil {
+		return nil
+	})
+	if err != nil {
 		return s, err
 	}
 	if err := tx.QueryRowContext(ctx, b.q("SELECT count(*), coalesce(sum(amount), 0) FROM {p}transfer WHERE state = 'pending'")).Scan(&s.OpenHolds, &s.OpenAmount); err != nil {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/branch"
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 // Settle is branch.Settler's: it posts or voids the hold of a branch, whatever it holds.
@@ -43,14 +44,9 @@ func (s Slots) Held(ctx context.Context, db *sql.DB, branches []barrier.BranchKe
 }
 
 func (s Slots) heldOf(ctx context.Context, db *sql.DB, ids []any, by map[string]barrier.BranchKey, out map[barrier.BranchKey]branch.Held) error {
-	rows, err := db.QueryContext(ctx, s.q(`SELECT t.id, t.debit, t.credit, t.amount, t.currency, coalesce(d.overdraft, 'any'), coalesce(c.overdraft, 'any') FROM {p}transfer t
+	return sqlrows.Each(ctx, db, s.q(`SELECT t.id, t.debit, t.credit, t.amount, t.currency, coalesce(d.overdraft, 'any'), coalesce(c.overdraft, 'any') FROM {p}transfer t
 		LEFT JOIN {p}account d ON d.id = t.debit AND d.shard = 0 LEFT JOIN {p}account c ON c.id = t.credit AND c.shard = 0
-		WHERE t.id IN (?`+strings.Repeat(", ?", len(ids)-1)+`) AND t.kind = 'hold' AND t.state = 'pending' AND t.amount > 0 ORDER BY t.id, t.leg`), ids...)
-	if err != nil {
-		return err
-	}
-	defer rows.Close()
-	for rows.Next() {
+		WHERE t.id IN (?`+strings.Repeat(", ?", len(ids)-1)+`) AND t.kind = 'hold' AND t.state = 'pending' AND t.amount > 0 ORDER BY t.id, t.leg`), ids, func(rows *sql.Rows) error {
 		var id, debitHouse, creditHouse string
 		var g Leg
 		if err := rows.Scan(&id, &g.Debit, &g.Credit, &g.Minor, &g.Currency, &debitHouse, &creditHouse); err != nil {
@@ -58,7 +54,7 @@ func (s Slots) heldOf(ctx context.Context, db *sql.DB, ids []any, by map[string]
 		}
 		key, ok := by[id]
 		if !ok {
-			continue // a server that takes ids for one that differ
+			return nil // a server that takes ids for one that differ
 		}
 		leg := branch.Held{Account: strings.TrimSuffix(g.Debit, clearingSuffix), Amount: g.Minor, Currency: g.Currency, Debit: true}
 		if debitHouse == "any" && creditHouse != "any" {
@@ -73,6 +69,6 @@ func (s Slots) heldOf(ctx context.Context, db *sql.DB, ids []any, by map[string]
 			has.Amount += leg.Amount
 			out[key] = has
 		}
-	}
-	return rows.Err()
+		return nil
+	})
 }

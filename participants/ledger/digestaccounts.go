@@ -11,6 +11,7 @@ import (
 	"github.com/lockstep-tx/lockstep/participants/internal/lifecycle"
 	"github.com/lockstep-tx/lockstep/participants/money"
 	"github.com/lockstep-tx/lockstep/region/rowdiff"
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 // accountDigest summarizes an account for comparison with other regions.
@@ -77,7 +78,7 @@ func (s Slots) compareAccounts(ctx context.Context, tx *sql.Tx, records []lifecy
 	if s.dialect == barrier.MySQL {
 		depositID = "concat('" + depositPrefix + "', a.id)"
 	}
-	err := each(ctx, tx, s.q(`SELECT id, shard, currency, mode, shards, overdraft = 'any', coalesce(max_credit, 0), coalesce(max_debit, 0), state, global_only <> 0,
+	err := sqlrows.Each(ctx, tx, s.q(`SELECT id, shard, currency, mode, shards, overdraft = 'any', coalesce(max_credit, 0), coalesce(max_debit, 0), state, global_only <> 0,
 		debits_posted, credits_posted, debits_pending, credits_pending, (SELECT coalesce(sum(t.amount), 0) FROM {p}transfer t WHERE t.id = `+depositID+`) FROM {p}account a `+where+" ORDER BY id, shard"), args, func(rows *sql.Rows) error {
 		var w wallet
 		var shard int

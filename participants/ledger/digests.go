@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 // This file summarizes the whole ledger, so that drift detection can compare it between regions.
@@ -20,7 +22,7 @@ type storedTransfer struct {
 // eachTransfer visits the transfers that match a condition on t.
 func (s Slots) eachTransfer(ctx context.Context, tx *sql.Tx, where string, args []any, visit func(storedTransfer)) error {
 	var t storedTransfer
-	err := each(ctx, tx, s.q(`SELECT id, leg, legs, kind, state, digest, gid, branch, of_id, debit, debit_shard, credit, credit_shard, amount, currency, total, refunded,
+	err := sqlrows.Each(ctx, tx, s.q(`SELECT id, leg, legs, kind, state, digest, gid, branch, of_id, debit, debit_shard, credit, credit_shard, amount, currency, total, refunded,
 		coalesce(settled_us, 0), (SELECT coalesce(sum(CASE WHEN `+entrysLeg+` AND e.gid = t.gid AND e.branch = t.branch THEN 1 ELSE 3 END), 0)
 			FROM {p}entry e WHERE e.transfer_id = t.id AND e.leg = t.leg)
 		FROM {p}transfer t WHERE `+where+` ORDER BY id, leg`), args, func(rows *sql.Rows) error {
@@ -155,7 +157,7 @@ func (s Slots) Digests(ctx context.Context, db *sql.DB, sinceMillis int64) (_ an
 func (s Slots) readSums(ctx context.Context, tx *sql.Tx, out *digests) error {
 	var id string
 	var debit, credit, day int64
-	err := each(ctx, tx, s.q("SELECT account, sum(debit), sum(credit), max(abs(day)) FROM {p}buffer GROUP BY account"), nil, func(rows *sql.Rows) error {
+	err := sqlrows.Each(ctx, tx, s.q("SELECT account, sum(debit), sum(credit), max(abs(day)) FROM {p}buffer GROUP BY account"), nil, func(rows *sql.Rows) error {
 		err := rows.Scan(&id, &debit, &credit, &day)
 		d := out.Accounts.of(id)
 		d.counters = [2]int64{d.counters[0] + debit, d.counters[1] + credit}
@@ -167,7 +169,7 @@ func (s Slots) readSums(ctx context.Context, tx *sql.Tx, out *digests) error {
 	if err != nil {
 		return err
 	}
-	return each(ctx, tx, s.q("SELECT of_id, sum("+refundAmount+") FROM {p}transfer WHERE of_id <> '' AND state <> 'voided' GROUP BY of_id"), nil, func(rows *sql.Rows) error {
+	return sqlrows.Each(ctx, tx, s.q("SELECT of_id, sum("+refundAmount+") FROM {p}transfer WHERE of_id <> '' AND state <> 'voided' GROUP BY of_id"), nil, func(rows *sql.Rows) error {
 		err := rows.Scan(&id, &credit)
 		out.refunds[id] = credit
 		return err
@@ -248,7 +250,7 @@ func (s Slots) checkAuxiliary(ctx context.Context, tx *sql.Tx, out *digests) err
 			out.Other[id] = rule.problem
 		}
 	}
-	return each(ctx, tx, s.q("SELECT e.transfer_id, e.account FROM {p}entry e LEFT JOIN {p}transfer t ON t.id = e.transfer_id AND t.leg = e.leg WHERE t.id IS NULL"), nil, func(rows *sql.Rows) error {
+	return sqlrows.Each(ctx, tx, s.q("SELECT e.transfer_id, e.account FROM {p}entry e LEFT JOIN {p}transfer t ON t.id = e.transfer_id AND t.leg = e.leg WHERE t.id IS NULL"), nil, func(rows *sql.Rows) error {
 		damage := damagedTransfer{Problem: "it has an entry without a leg", Orphaned: true}
 		err := rows.Scan(&damage.ID, &damage.Account)
 		out.report(damage, out.Accounts.of(damage.Account))

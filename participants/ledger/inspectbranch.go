@@ -10,6 +10,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/branch"
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 // branches reads what the book has of branches: their legs, their entries, and what was posted for them once more.
@@ -20,7 +21,7 @@ func (s Slots) branches(ctx context.Context, db *sql.DB, ids []any, gids []any, 
 	if err := s.sides(ctx, db, ids, into); err != nil {
 		return err
 	}
-	return each(ctx, db, s.q("SELECT id, gid, branch FROM {p}transfer WHERE gid IN (?"+strings.Repeat(", ?", len(gids)-1)+") AND kind = 'hold' AND gid <> '' AND id <> "+s.ownID()+
+	return sqlrows.Each(ctx, db, s.q("SELECT id, gid, branch FROM {p}transfer WHERE gid IN (?"+strings.Repeat(", ?", len(gids)-1)+") AND kind = 'hold' AND gid <> '' AND id <> "+s.ownID()+
 		" AND leg = 0 AND state = 'posted' AND refunded = 0 AND total > 0 ORDER BY id"), gids, func(rows *sql.Rows) error {
 		var id, gid, name string
 		if err := rows.Scan(&id, &gid, &name); err != nil {
@@ -42,7 +43,7 @@ func (s Slots) ownID() string {
 }
 
 func (s Slots) legsIn(ctx context.Context, db *sql.DB, ids []any, into map[string]*Branch) error {
-	return each(ctx, db, s.q(`SELECT id, legs, state, kind, digest, gid, branch, of_id, debit, debit_shard, credit, credit_shard, amount, currency FROM {p}transfer
+	return sqlrows.Each(ctx, db, s.q(`SELECT id, legs, state, kind, digest, gid, branch, of_id, debit, debit_shard, credit, credit_shard, amount, currency FROM {p}transfer
 		WHERE id IN (?`+strings.Repeat(", ?", len(ids)-1)+") ORDER BY id, leg"), ids, func(rows *sql.Rows) error {
 		var id, state, kind, digest string
 		var t Transfer
@@ -69,7 +70,7 @@ func (s Slots) legsIn(ctx context.Context, db *sql.DB, ids []any, into map[strin
 }
 
 func (s Slots) sides(ctx context.Context, db Querier, ids []any, into map[string]*Branch) error {
-	return each(ctx, db, s.q("SELECT transfer_id, leg, account, amount, currency, direction FROM {p}entry WHERE transfer_id IN (?"+strings.Repeat(", ?", len(ids)-1)+
+	return sqlrows.Each(ctx, db, s.q("SELECT transfer_id, leg, account, amount, currency, direction FROM {p}entry WHERE transfer_id IN (?"+strings.Repeat(", ?", len(ids)-1)+
 		") ORDER BY transfer_id, leg, direction"), ids, func(rows *sql.Rows) error {
 		var id, direction string
 		var e Side
@@ -90,7 +91,7 @@ const explainMax = 20
 // explain finds what an account's fault may come of.
 func (s Slots) explain(ctx context.Context, tx *sql.Tx, f *AccountFault) error {
 	if f.EntriesDiffer != nil {
-		if err := each(ctx, tx, s.q(fmt.Sprintf(`SELECT DISTINCT e.transfer_id FROM {p}entry e LEFT JOIN {p}transfer t ON t.id = e.transfer_id AND t.leg = e.leg
+		if err := sqlrows.Each(ctx, tx, s.q(fmt.Sprintf(`SELECT DISTINCT e.transfer_id FROM {p}entry e LEFT JOIN {p}transfer t ON t.id = e.transfer_id AND t.leg = e.leg
 			WHERE e.account = ? AND t.id IS NULL ORDER BY e.transfer_id LIMIT %d`, explainMax)), []any{f.Account}, func(rows *sql.Rows) error {
 			var id string
 			err := rows.Scan(&id)
@@ -103,28 +104,13 @@ func (s Slots) explain(ctx context.Context, tx *sql.Tx, f *AccountFault) error {
 	if f.Have[0] >= f.Fold[0] && f.Have[2] >= f.Fold[2] {
 		return nil
 	}
-	return each(ctx, tx, s.q(fmt.Sprintf("SELECT id, gid, branch, amount FROM {p}transfer WHERE (debit = ? OR credit = ?) AND kind = 'hold' AND state = 'voided' AND gid <> '' AND of_id = '' AND id <> %s ORDER BY id LIMIT %d",
+	return sqlrows.Each(ctx, tx, s.q(fmt.Sprintf("SELECT id, gid, branch, amount FROM {p}transfer WHERE (debit = ? OR credit = ?) AND kind = 'hold' AND state = 'voided' AND gid <> '' AND of_id = '' AND id <> %s ORDER BY id LIMIT %d",
 		s.ownID(), explainMax)), []any{f.Account, f.Account}, func(rows *sql.Rows) error {
 		var t TwiceVoided
 		err := rows.Scan(&t.ID, &t.Gid, &t.Branch, &t.Minor)
 		f.Twice = append(f.Twice, t)
 		return err
 	})
-}
-
-// each calls f for every row.
-func each(ctx context.Context, q Querier, query string, args []any, f func(*sql.Rows) error) error {
-	rows, err := q.QueryContext(ctx, query, args...)
-	if err != nil {
-		return err
-	}
-	defer rows.Close()
-	for rows.Next() {
-		if err := f(rows); err != nil {
-			return err
-		}
-	}
-	return rows.Err()
 }
 
 // EndedAs is branch.Restorable's.
@@ -174,7 +160,7 @@ func (s Slots) holdsBetween(ctx context.Context, db *sql.DB, at string, from, be
 		}
 	}
 	out := []branch.OpenHold{}
-	err := each(ctx, db, s.holdsQuery(at, limit), []any{from, before, from, after}, func(rows *sql.Rows) error {
+	err := sqlrows.Each(ctx, db, s.holdsQuery(at, limit), []any{from, before, from, after}, func(rows *sql.Rows) error {
 		h := branch.OpenHold{Held: branch.Held{Debit: true}}
 		var credit string
 		var us int64
@@ -212,7 +198,7 @@ func (s Slots) lacking(ctx context.Context, db *sql.DB, table, op, such, and str
 		id = "concat(b.gid, ':', b.branch_id)"
 	}
 	out := []barrier.BranchKey{}
-	err := each(ctx, db, s.q(fmt.Sprintf(`SELECT b.gid, b.branch_id FROM %s b LEFT JOIN {p}transfer t ON t.id = %s AND t.leg = 0%s
+	err := sqlrows.Each(ctx, db, s.q(fmt.Sprintf(`SELECT b.gid, b.branch_id FROM %s b LEFT JOIN {p}transfer t ON t.id = %s AND t.leg = 0%s
 		WHERE b.trans_type = 'tcc' AND b.op = ? AND b.reason = b.op AND b.barrier_id = '01' AND t.id IS NULL%s
 			AND (b.gid > ? OR b.gid = ? AND b.branch_id > ?) ORDER BY b.gid, b.branch_id LIMIT %d`, table, id, such, and, lackingMax)), []any{op, after.Gid, after.Gid, after.Branch}, func(rows *sql.Rows) error {
 		var k barrier.BranchKey

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 // legKey names a row of transfer.
@@ -128,13 +129,8 @@ func (w *generic) lockHolds(ctx context.Context, tx *sql.Tx, all []settlement) (
 // lockLegs locks rows of transfer and gives them, by id and leg.
 func (w *generic) lockLegs(ctx context.Context, tx *sql.Tx, keys []legKey, each func(legKey, header, planLeg) error) error {
 	one := func(where string, args []any) error {
-		rows, err := tx.QueryContext(ctx, w.q(`SELECT id, leg, legs, kind, state, digest, of_id, total, gid, branch, debit, debit_shard, credit, credit_shard, amount, currency
-			FROM {p}transfer`+w.byPrimary()+` WHERE `+where+` ORDER BY id, leg{exclusive}`), args...)
-		if err != nil {
-			return err
-		}
-		defer rows.Close()
-		for rows.Next() {
+		return sqlrows.Each(ctx, tx, w.q(`SELECT id, leg, legs, kind, state, digest, of_id, total, gid, branch, debit, debit_shard, credit, credit_shard, amount, currency
+			FROM {p}transfer`+w.byPrimary()+` WHERE `+where+` ORDER BY id, leg{exclusive}`), args, func(rows *sql.Rows) error {
 			var k legKey
 			var h header
 			var g planLeg
@@ -142,11 +138,8 @@ func (w *generic) lockLegs(ctx context.Context, tx *sql.Tx, keys []legKey, each 
 				&g.debit, &g.debitShard, &g.credit, &g.creditShard, &g.amount, &g.currency); err != nil {
 				return err
 			}
-			if err := each(k, h, g); err != nil {
-				return err
-			}
-		}
-		return rows.Err()
+			return each(k, h, g)
+		})
 	}
 	for some := range slices.Chunk(keys, legsAtOnce) {
 		where, args := theseRows("leg", some)
@@ -199,20 +192,15 @@ func (w *generic) balancesAfter(ctx context.Context, tx *sql.Tx, plans []*plan) 
 }
 
 func (w *generic) readBalances(ctx context.Context, tx *sql.Tx, where string, args []any, into map[string]int64) error {
-	rows, err := tx.QueryContext(ctx, w.q("SELECT id, credits_posted - debits_posted FROM {p}account"+w.byPrimary()+" WHERE "+where), args...)
-	if err != nil {
-		return err
-	}
-	defer rows.Close()
-	for rows.Next() {
+	return sqlrows.Each(ctx, tx, w.q("SELECT id, credits_posted - debits_posted FROM {p}account"+w.byPrimary()+" WHERE "+where), args, func(rows *sql.Rows) error {
 		var id string
 		var balance int64
 		if err := rows.Scan(&id, &balance); err != nil {
 			return err
 		}
 		into[id] = balance
-	}
-	return rows.Err()
+		return nil
+	})
 }
 
 // settleAllMoves takes what was held out of what is pending and posts it.

@@ -13,6 +13,7 @@ import (
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/branch"
 	"github.com/lockstep-tx/lockstep/participants/internal/lifecycle"
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 // This file is how a region's ledger takes what was decided elsewhere: as the effect of one transfer on a copy, and as the
@@ -203,23 +204,19 @@ func (s Slots) takeTransfers(ctx context.Context, tx *sql.Tx, rows []barrier.Row
 
 // letGo removes an open hold as if it had never been: it is held elsewhere from now on.
 func (s Slots) letGo(ctx context.Context, tx *sql.Tx, t Transfer) error {
-	rows, err := tx.QueryContext(ctx, s.q("SELECT debit, debit_shard, credit, credit_shard, amount FROM {p}transfer WHERE id = ? ORDER BY leg"), t.ID)
-	if err != nil {
-		return err
-	}
 	b := &planner{p: &plan{}}
 	total := int64(0)
-	for rows.Next() {
+	err := sqlrows.Each(ctx, tx, s.q("SELECT debit, debit_shard, credit, credit_shard, amount FROM {p}transfer WHERE id = ? ORDER BY leg"), []any{t.ID}, func(rows *sql.Rows) error {
 		var g planLeg
 		if err := rows.Scan(&g.debit, &g.debitShard, &g.credit, &g.creditShard, &g.amount); err != nil {
-			rows.Close()
 			return err
 		}
 		b.move(g.debit, g.debitShard, "", "", g.amount, 0)
 		b.move(g.credit, g.creditShard, "", "", 0, g.amount)
 		total += g.amount
-	}
-	if err := errors.Join(rows.Close(), rows.Err()); err != nil {
+		return nil
+	})
+	if err != nil {
 		return err
 	}
 	slices.SortFunc(b.p.moves, compareMoves)

@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 // insertOnly is the shard of a side that writes no counter: the leg's row is its pending, a row of the buffer its posted.
@@ -310,20 +311,9 @@ func (l *Ledger) lockShards(ctx context.Context, tx *sql.Tx, id string, shards [
 		args = append(args, s)
 	}
 	which := "shard IN (?" + strings.Repeat(", ?", len(shards)-1) + ")"
-	rows, err := tx.QueryContext(ctx, l.q("SELECT shard, credits_posted - debits_posted - debits_pending FROM {p}account WHERE id = ? AND "+which+" ORDER BY shard{exclusive}"), args...)
-	if err != nil {
-		return nil, err
-	}
-	defer rows.Close()
-	var out []shardFree
-	for rows.Next() {
-		var s shardFree
-		if err := rows.Scan(&s.shard, &s.free); err != nil {
-			return nil, err
-		}
-		out = append(out, s)
-	}
-	return out, rows.Err()
+	return sqlrows.Collect(ctx, tx, l.q("SELECT shard, credits_posted - debits_posted - debits_pending FROM {p}account WHERE id = ? AND "+which+" ORDER BY shard{exclusive}"), args, func(rows *sql.Rows, s *shardFree) error {
+		return rows.Scan(&s.shard, &s.free)
+	})
 }
 
 func (b *planner) move(account string, shard int, m Mode, currency string, debit, credit int64) {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 // foldMax bounds the buffered rows that one transaction posts.
@@ -228,20 +229,7 @@ func (l *Ledger) Rebalance(ctx context.Context, db *sql.DB, id string) error {
 }
 
 func (l *Ledger) list(ctx context.Context, db Querier, query string, args ...any) ([]string, error) {
-	rows, err := db.QueryContext(ctx, l.q(query), args...)
-	if err != nil {
-		return nil, err
-	}
-	defer rows.Close()
-	var out []string
-	for rows.Next() {
-		var s string
-		if err := rows.Scan(&s); err != nil {
-			return nil, err
-		}
-		out = append(out, s)
-	}
-	return out, rows.Err()
+	return sqlrows.Column[string](ctx, db, l.q(query), args...)
 }
 
 // readCommitted keeps InnoDB from locking the gaps where others insert.

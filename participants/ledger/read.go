@@ -10,6 +10,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/participants/barrier"
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 // Balance is an account at one instant; amounts in minor units, none negative. Posted counters and what is buffered
@@ -136,26 +137,19 @@ func (l *Ledger) EntriesOf(ctx context.Context, db Querier, transfer string) ([]
 }
 
 func (l *Ledger) entries(ctx context.Context, db Querier, where string, args ...any) ([]Entry, error) {
-	rows, err := db.QueryContext(ctx, l.q("SELECT transfer_id, leg, direction, account, amount, currency, gid, branch, posted_us, balance_after FROM {p}entry "+where), args...)
-	if err != nil {
-		return nil, fmt.Errorf("ledger: entries: %w", err)
-	}
-	defer rows.Close()
-	var out []Entry
-	for rows.Next() {
-		var e Entry
+	out, err := sqlrows.Collect(ctx, db, l.q("SELECT transfer_id, leg, direction, account, amount, currency, gid, branch, posted_us, balance_after FROM {p}entry "+where), args, func(rows *sql.Rows, e *Entry) error {
 		var us int64
 		var balance sql.NullInt64
 		if err := rows.Scan(&e.Transfer, &e.Leg, &e.Direction, &e.Account, &e.Minor, &e.Currency, &e.Gid, &e.Branch, &us, &balance); err != nil {
-			return nil, fmt.Errorf("ledger: entries: %w", err)
+			return err
 		}
 		e.PostedAt = time.UnixMicro(us).UTC()
 		if balance.Valid {
 			e.BalanceAfter = &balance.Int64
 		}
-		out = append(out, e)
-	}
-	if err := rows.Err(); err != nil {
+		return nil
+	})
+	if err != nil {
 		return nil, fmt.Errorf("ledger: entries: %w", err)
 	}
 	return out, nil
@@ -188,21 +182,13 @@ func (l *Ledger) TransferState(ctx context.Context, db Querier, id string) (stat
 
 // legsOf reads a transfer's legs as its caller named them, but for debits that shards gave together.
 func (l *Ledger) legsOf(ctx context.Context, tx *sql.Tx, id string) ([]Leg, error) {
-	rows, err := tx.QueryContext(ctx, l.q("SELECT debit, credit, amount, currency FROM {p}transfer WHERE id = ? AND amount > 0 ORDER BY leg"), id)
-	if err != nil {
-		return nil, err
-	}
-	defer rows.Close()
-	var out []Leg
-	for rows.Next() {
-		var g Leg
+	return sqlrows.Collect(ctx, tx, l.q("SELECT debit, credit, amount, currency FROM {p}transfer WHERE id = ? AND amount > 0 ORDER BY leg"), []any{id}, func(rows *sql.Rows, g *Leg) error {
 		if err := rows.Scan(&g.Debit, &g.Credit, &g.Minor, &g.Currency); err != nil {
-			return nil, err
+			return err
 		}
 		g.Debit, g.Credit = strings.TrimSuffix(g.Debit, clearingSuffix), strings.TrimSuffix(g.Credit, clearingSuffix)
-		out = append(out, g)
-	}
-	return out, rows.Err()
+		return nil
+	})
 }
 
 // InTx runs f in a transaction, again where the database gave it up for a deadlock, a lock wait or a conflict, five times

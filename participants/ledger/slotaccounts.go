@@ -9,6 +9,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/internal/lifecycle"
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 // This file reads the accounts of a handover in bulk. Their payments wait meanwhile.
@@ -25,7 +26,7 @@ func (s Slots) accountsOf(ctx context.Context, q Querier, slot int) (ids []strin
 	if indexed {
 		query, args = query+" AND {p}slot_of(id) = ?", []any{slot}
 	}
-	err = each(ctx, q, s.q(query), args, func(rows *sql.Rows) error {
+	err = sqlrows.Each(ctx, q, s.q(query), args, func(rows *sql.Rows) error {
 		var id string
 		err := rows.Scan(&id)
 		if err == nil && barrier.SlotOf(id) == slot {
@@ -60,7 +61,7 @@ func (s Slots) countersOf(ctx context.Context, q Querier, ids []string) (map[str
 	found := make(map[string]*accountState, len(ids))
 	for some := range slices.Chunk(ids, accountsPerQuery) {
 		in, args := s.oneOf(some)
-		err := each(ctx, q, s.q(`SELECT id, shard, currency, mode, shards, overdraft = 'any', coalesce(max_credit, 0), coalesce(max_debit, 0), state, global_only <> 0,
+		err := sqlrows.Each(ctx, q, s.q(`SELECT id, shard, currency, mode, shards, overdraft = 'any', coalesce(max_credit, 0), coalesce(max_debit, 0), state, global_only <> 0,
 			debits_pending, debits_posted, credits_pending, credits_posted FROM {p}account WHERE id`+in+" ORDER BY id, shard"), args, func(rows *sql.Rows) error {
 			var row accountState
 			var shard int
@@ -106,7 +107,7 @@ func (s Slots) addInsertOnly(ctx context.Context, q Querier, ids []string, accou
 	}
 	in, args := s.oneOf(slices.Collect(maps.Keys(owners)))
 	in += " GROUP BY 1"
-	return each(ctx, q, s.q("SELECT "+debit+", sum(amount), 0, 0, 0 FROM {p}transfer WHERE "+hotDebit+in+
+	return sqlrows.Each(ctx, q, s.q("SELECT "+debit+", sum(amount), 0, 0, 0 FROM {p}transfer WHERE "+hotDebit+in+
 		" UNION ALL SELECT "+credit+", 0, 0, sum(amount), 0 FROM {p}transfer WHERE "+hotCredit+in+
 		" UNION ALL SELECT account, 0, sum(debit), 0, sum(credit) FROM {p}buffer WHERE account"+in), slices.Concat(args, args, args), func(rows *sql.Rows) error {
 		var row movedAccount
@@ -141,7 +142,7 @@ func (s Slots) walletsOf(ctx context.Context, tx *sql.Tx, ids []string) (map[str
 			deposits[i] = depositPrefix + id
 		}
 		in, args := s.oneOf(deposits)
-		err := each(ctx, tx, s.q("SELECT id, amount FROM {p}transfer WHERE id"+in), args, func(rows *sql.Rows) error {
+		err := sqlrows.Each(ctx, tx, s.q("SELECT id, amount FROM {p}transfer WHERE id"+in), args, func(rows *sql.Rows) error {
 			var id string
 			var amount int64
 			err := rows.Scan(&id, &amount)

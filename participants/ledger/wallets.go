@@ -9,6 +9,7 @@ import (
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/money"
 	"github.com/lockstep-tx/lockstep/participants/mutant"
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 // Wallets is a ledger whose branches work on one account each, so that each has its home in that account's: a pay takes
@@ -128,20 +129,7 @@ func (w Wallets) State(ctx context.Context, db *sql.DB) (WalletsState, error) {
 }
 
 func (w Wallets) ids(ctx context.Context, q Querier) ([]string, error) {
-	rows, err := q.QueryContext(ctx, w.q("SELECT id FROM {p}account WHERE shard = 0 ORDER BY id"))
-	if err != nil {
-		return nil, err
-	}
-	defer rows.Close()
-	var out []string
-	for rows.Next() {
-		var id string
-		if err := rows.Scan(&id); err != nil {
-			return nil, err
-		}
-		out = append(out, id)
-	}
-	return out, rows.Err()
+	return sqlrows.Column[string](ctx, q, w.q("SELECT id FROM {p}account WHERE shard = 0 ORDER BY id"))
 }
 
 func (w Wallets) beginRead(ctx context.Context, db *sql.DB) (*sql.Tx, error) {

@@ -3,9 +3,10 @@ package merchant
 import (
 	"context"
 	"database/sql"
-	"errors"
 	"fmt"
 	"strings"
+
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 // State is a consistent look at all merchants.
@@ -48,23 +49,19 @@ func (m *Merchants) Read(ctx context.Context, db *sql.DB) (State, error) {
 		return s, err
 	}
 	defer func() { _ = tx.Rollback() }()
-	rows, err := tx.QueryContext(ctx, `SELECT id, currency, pending, posted, refunded, held_back FROM merchant_account ORDER BY id`)
-	if err != nil {
-		return s, err
-	}
-	defer rows.Close()
-	for rows.Next() {
+	err = sqlrows.Each(ctx, tx, `SELECT id, currency, pending, posted, refunded, held_back FROM merchant_account ORDER BY id`, nil, func(rows *sql.Rows) error {
 		var a Account
 		if err := rows.Scan(&a.ID, &a.Currency, &a.Pending, &a.Posted, &a.Refunded, &a.Returns); err != nil {
-			return s, err
+			return err
 		}
 		s.Accounts = append(s.Accounts, a)
 		s.Pending += a.Pending
 		s.Posted += a.Posted
 		s.Refunded += a.Refunded
 		s.Returns += a.Returns
-	}
-	if err := errors.Join(rows.Err(), rows.Close()); err != nil {
+		return nil
+	})
+	if err != nil {
 		return s, err
 	}
 	sum := func(kind, state string) string {
@@ -87,22 +84,11 @@ type Day struct {
 
 // Days is the daily summary of a merchant, newest first, at most limit days.
 func (m *Merchants) Days(ctx context.Context, db *sql.DB, merchant string, limit int) ([]Day, error) {
-	rows, err := db.QueryContext(ctx, m.d.Q(`SELECT settled_day, count(CASE WHEN kind = 'payment' THEN 1 END), coalesce(sum(CASE WHEN kind = 'payment' THEN amount END), 0),
+	return sqlrows.Collect(ctx, db, m.d.Q(`SELECT settled_day, count(CASE WHEN kind = 'payment' THEN 1 END), coalesce(sum(CASE WHEN kind = 'payment' THEN amount END), 0),
 		count(CASE WHEN kind = 'refund' THEN 1 END), coalesce(sum(CASE WHEN kind = 'refund' THEN amount END), 0)
-		FROM merchant_booking WHERE merchant = ? AND state = 'posted' GROUP BY settled_day ORDER BY settled_day DESC LIMIT ?`), merchant, limit)
-	if err != nil {
-		return nil, err
-	}
-	defer rows.Close()
-	var out []Day
-	for rows.Next() {
-		var d Day
-		if err := rows.Scan(&d.Day, &d.Payments, &d.Amount, &d.Refunds, &d.Refunded); err != nil {
-			return nil, err
-		}
-		out = append(out, d)
-	}
-	return out, rows.Err()
+		FROM merchant_booking WHERE merchant = ? AND state = 'posted' GROUP BY settled_day ORDER BY settled_day DESC LIMIT ?`), []any{merchant, limit}, func(rows *sql.Rows, d *Day) error {
+		return rows.Scan(&d.Day, &d.Payments, &d.Amount, &d.Refunds, &d.Refunded)
+	})
 }
 
 // SettledSum is what was settled for a merchant in some days (UTC), refunds taken off.
@@ -114,22 +100,14 @@ type SettledSum struct {
 
 // SettledIn gives the sums of all merchants in the days [from, to) (yyyymmdd, UTC), one after the other.
 func (m *Merchants) SettledIn(ctx context.Context, db *sql.DB, from, to int, each func(SettledSum) error) error {
-	rows, err := db.QueryContext(ctx, m.d.Q(`SELECT b.merchant, a.currency, CAST(sum(CASE WHEN b.kind = 'payment' THEN b.amount ELSE -b.amount END) AS decimal(30)), count(*)
-		FROM merchant_booking b JOIN merchant_account a ON a.id = b.merchant WHERE b.state = 'posted' AND b.settled_day >= ? AND b.settled_day < ? GROUP BY b.merchant, a.currency`), from, to)
-	if err != nil {
-		return err
-	}
-	defer rows.Close()
-	for rows.Next() {
+	return sqlrows.Each(ctx, db, m.d.Q(`SELECT b.merchant, a.currency, CAST(sum(CASE WHEN b.kind = 'payment' THEN b.amount ELSE -b.amount END) AS decimal(30)), count(*)
+		FROM merchant_booking b JOIN merchant_account a ON a.id = b.merchant WHERE b.state = 'posted' AND b.settled_day >= ? AND b.settled_day < ? GROUP BY b.merchant, a.currency`), []any{from, to}, func(rows *sql.Rows) error {
 		var s SettledSum
 		if err := rows.Scan(&s.Merchant, &s.Currency, &s.Net, &s.Count); err != nil {
 			return err
 		}
-		if err := each(s); err != nil {
-			return err
-		}
-	}
-	return rows.Err()
+		return each(s)
+	})
 }
 
 // PostedBy gives those of some transactions whose booking under a branch was settled before a day (yyyymmdd, UTC).

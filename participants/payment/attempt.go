@@ -9,6 +9,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/sqldb"
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 // Refusal is an earlier attempt to pay an order, which was refused.
@@ -149,22 +150,14 @@ func (s *Service) attemptOf(ctx context.Context, id, gid string) (*Payment, erro
 
 // Refusals are a payment's earlier attempts, oldest first.
 func (s *Service) Refusals(ctx context.Context, payment string) ([]Refusal, error) {
-	rows, err := s.DB.QueryContext(ctx, s.Dialect.Q("SELECT body, digest, reason, field, gid, created_ms, decided_ms FROM payment_refused WHERE payment = ? ORDER BY created_ms, gid"), payment)
-	if err != nil {
-		return nil, err
-	}
-	defer rows.Close()
-	var out []Refusal
-	for rows.Next() {
-		var r Refusal
+	return sqlrows.Collect(ctx, s.DB, s.Dialect.Q("SELECT body, digest, reason, field, gid, created_ms, decided_ms FROM payment_refused WHERE payment = ? ORDER BY created_ms, gid"), []any{payment}, func(rows *sql.Rows, r *Refusal) error {
 		var body string
 		if err := rows.Scan(&body, &r.digest, &r.Reason, &r.Field, &r.Gid, &r.CreatedMS, &r.DecidedMS); err != nil {
-			return nil, err
+			return err
 		}
 		if err := json.Unmarshal([]byte(body), &r.Request); err != nil {
-			return nil, fmt.Errorf("payment %s: %w", payment, err)
+			return fmt.Errorf("payment %s: %w", payment, err)
 		}
-		out = append(out, r)
-	}
-	return out, rows.Err()
+		return nil
+	})
 }

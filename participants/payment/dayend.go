@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/lockstep-tx/lockstep/participants/sqldb"
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 // This file is what day-end reconciliation reads: what was decided as paid between two instants. It decides nothing.
@@ -229,12 +230,7 @@ func Look(ctx context.Context, db *sql.DB, d sqldb.Dialect, ids []string) (map[s
 }
 
 func look(ctx context.Context, db *sql.DB, stmt string, args []any, each func(id string, k Known)) error {
-	rows, err := db.QueryContext(ctx, stmt, args...)
-	if err != nil {
-		return err
-	}
-	defer rows.Close()
-	for rows.Next() {
+	return sqlrows.Each(ctx, db, stmt, args, func(rows *sql.Rows) (err error) {
 		var k Known
 		var body sql.RawBytes
 		var refund int64
@@ -251,6 +247,6 @@ func look(ctx context.Context, db *sql.DB, stmt string, args []any, each func(id
 			id, k.Amount = id+"/"+k.RefundNo, refund
 		}
 		each(id, k)
-	}
-	return rows.Err()
+		return nil
+	})
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/sqldb"
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 // ReversalRequest undoes the payment of an order whole (冲正). ReversalNo is the caller's; an order is reversed once.
@@ -89,20 +90,10 @@ func (s *Service) openReversals(ctx context.Context, before time.Time, each func
 }
 
 func (s *Service) reversalsAfter(ctx context.Context, before time.Time, after *string) (page []ReversalRequest, err error) {
-	rows, err := s.DB.QueryContext(ctx, s.Dialect.Q(`SELECT v.payment, p.merchant, p.order_no, v.reversal_no FROM payment_reversal v JOIN payment p ON p.id = v.payment
-		WHERE v.ended_ms = 0 AND v.created_ms < ? AND v.payment > ? ORDER BY v.payment LIMIT ?`), before.UnixMilli(), *after, settlePage)
-	if err != nil {
-		return nil, err
-	}
-	defer rows.Close()
-	for rows.Next() {
-		var r ReversalRequest
-		if err := rows.Scan(after, &r.Merchant, &r.OrderNo, &r.ReversalNo); err != nil {
-			return nil, err
-		}
-		page = append(page, r)
-	}
-	return page, rows.Err()
+	return sqlrows.Collect(ctx, s.DB, s.Dialect.Q(`SELECT v.payment, p.merchant, p.order_no, v.reversal_no FROM payment_reversal v JOIN payment p ON p.id = v.payment
+		WHERE v.ended_ms = 0 AND v.created_ms < ? AND v.payment > ? ORDER BY v.payment LIMIT ?`), []any{before.UnixMilli(), *after, settlePage}, func(rows *sql.Rows, r *ReversalRequest) error {
+		return rows.Scan(after, &r.Merchant, &r.OrderNo, &r.ReversalNo)
+	})
 }
 
 // claimReversal writes the reversal down, and a refused payment where there is none: both or neither, before anything is undone.

@@ -15,6 +15,7 @@ import (
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/sqldb"
 	"github.com/lockstep-tx/lockstep/region/format"
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 // Grant is the payload of a message.
@@ -102,20 +103,16 @@ func (p *Points) Read(ctx context.Context, db *sql.DB) (State, error) {
 		return s, err
 	}
 	defer func() { _ = tx.Rollback() }()
-	rows, err := tx.QueryContext(ctx, `SELECT id, points FROM points_account ORDER BY id`)
-	if err != nil {
-		return s, err
-	}
-	defer rows.Close()
-	for rows.Next() {
+	err = sqlrows.Each(ctx, tx, `SELECT id, points FROM points_account ORDER BY id`, nil, func(rows *sql.Rows) error {
 		var a Account
 		if err := rows.Scan(&a.ID, &a.Points); err != nil {
-			return s, err
+			return err
 		}
 		s.Accounts = append(s.Accounts, a)
 		s.Points += a.Points
-	}
-	if err := rows.Err(); err != nil {
+		return nil
+	})
+	if err != nil {
 		return s, err
 	}
 	err = tx.QueryRowContext(ctx, `SELECT count(*), coalesce(sum(points), 0) FROM points_entry`).Scan(&s.Entries, &s.EntryPoints)

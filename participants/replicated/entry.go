@@ -13,6 +13,7 @@ import (
 	"github.com/lockstep-tx/lockstep/participants/branch"
 	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
 	"github.com/lockstep-tx/lockstep/participants/internal/outcome"
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 // The states of an entry, as the drift protocol names them.
@@ -118,7 +119,7 @@ func (s *store) accountState(state string) string {
 }
 
 func (s *store) eachEntry(ctx context.Context, q querier, clause string, args []any, visit func(entry)) error {
-	return bulk.EachRow(ctx, q, s.dialect.Q(s.selectEntries()+clause), append([]any{s.name}, args...), scanEntries(visit))
+	return sqlrows.Each(ctx, q, s.dialect.Q(s.selectEntries()+clause), append([]any{s.name}, args...), scanEntries(visit))
 }
 
 func scanEntries(visit func(entry)) func(*sql.Rows) error {

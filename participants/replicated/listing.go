@@ -12,6 +12,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 // This file lists account ids in pages, for drift scans. Each table has its own cursor, which only the database compares,
@@ -170,7 +171,7 @@ func (s *store) nextChanged(ctx context.Context, state string, from, before int6
 	}
 	var last entry
 	query := s.dialect.Q("SELECT account, gid, branch_id, changed_ms FROM lockstep_entry WHERE " + s.ownRows() + " " + clause)
-	err = bulk.EachRow(ctx, barrier.Reading(s.barrier.DB()), query, append([]any{s.name}, args...), func(rows *sql.Rows) error {
+	err = sqlrows.Each(ctx, barrier.Reading(s.barrier.DB()), query, append([]any{s.name}, args...), func(rows *sql.Rows) error {
 		err := rows.Scan(&last.Account, &last.Gid, &last.Branch, &last.changedMillis)
 		ids = append(ids, last.Account)
 		return err

@@ -9,7 +9,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 // This file reads parts of Table.ListQuery's result.
@@ -48,7 +48,7 @@ func (s *store) nextRows(ctx context.Context, q querier, at *rowCursor) ([]strin
 		clause = ""
 	}
 	var ids []string
-	err := bulk.EachRow(ctx, q, s.listed(fmt.Sprintf("%s ORDER BY id LIMIT %d", clause, accountsPerPage)), args, func(rows *sql.Rows) error {
+	err := sqlrows.Each(ctx, q, s.listed(fmt.Sprintf("%s ORDER BY id LIMIT %d", clause, accountsPerPage)), args, func(rows *sql.Rows) error {
 		var value any
 		if err := rows.Scan(&value); err != nil {
 			return err

@@ -11,6 +11,7 @@ import (
 	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
 	"github.com/lockstep-tx/lockstep/participants/internal/outcome"
 	"github.com/lockstep-tx/lockstep/region/rowdiff"
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 // This file finds lost and altered rows of lockstep_outcome, without which a compacted branch could run again.
@@ -90,7 +91,7 @@ func (s *store) readTallyRows(ctx context.Context, tx *sql.Tx, ids []string) (ta
 // eachOutcome visits at least the rows that have a permanent line, and whose id has a prefix.
 func (s *store) eachOutcome(ctx context.Context, tx *sql.Tx, prefix string, visit func(id, lines string)) error {
 	query := s.dialect.Q("SELECT id, branches FROM lockstep_outcome WHERE id LIKE ? AND " + outcome.MayBePermanentSQL)
-	return bulk.EachRow(ctx, tx, query, []any{prefix + "%"}, func(rows *sql.Rows) error {
+	return sqlrows.Each(ctx, tx, query, []any{prefix + "%"}, func(rows *sql.Rows) error {
 		var id, lines string
 		err := rows.Scan(&id, &lines)
 		visit(id, lines)

@@ -9,7 +9,7 @@ import (
 	"slices"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
-	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 const postingsPerPage = 4000
@@ -37,7 +37,7 @@ func (s *store) eachPosting(ctx context.Context, q querier, from, before int64, 
 	var last int64
 	read := func(from, before int64, limit string) error {
 		query := "SELECT gid, branch_id, account, changed_ms FROM lockstep_entry WHERE " + s.ownRows() + " AND state = ? AND changed_ms >= ? AND changed_ms < ? ORDER BY changed_ms" + limit
-		return bulk.EachRow(ctx, q, s.dialect.Q(query), []any{s.name, posted, from, before}, func(rows *sql.Rows) error {
+		return sqlrows.Each(ctx, q, s.dialect.Q(query), []any{s.name, posted, from, before}, func(rows *sql.Rows) error {
 			var k barrier.BranchKey
 			var account string
 			err := rows.Scan(&k.Gid, &k.Branch, &account, &last)

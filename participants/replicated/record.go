@@ -12,6 +12,7 @@ import (
 	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
 	"github.com/lockstep-tx/lockstep/participants/internal/wholebatch"
 	"github.com/lockstep-tx/lockstep/region/rowdiff"
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 var (
@@ -107,7 +108,7 @@ func (s *store) scanRecord(rows *sql.Rows) (id string, stored storedRecord, _ er
 // eachRecord visits a slot's records, without resolving references. lock is "" or s.forUpdate().
 func (s *store) eachRecord(ctx context.Context, tx *sql.Tx, slot int, lock string, visit func(id string, stored storedRecord)) error {
 	query := s.dialect.Q("SELECT id, slot, record, checksum FROM lockstep_account WHERE " + s.ownRows() + " AND slot = ?" + lock)
-	err := bulk.EachRow(ctx, tx, query, []any{s.name, slot}, func(rows *sql.Rows) error {
+	err := sqlrows.Each(ctx, tx, query, []any{s.name, slot}, func(rows *sql.Rows) error {
 		id, stored, err := s.scanRecord(rows)
 		if err == nil {
 			visit(id, stored)

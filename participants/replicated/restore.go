@@ -13,6 +13,7 @@ import (
 	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
 	"github.com/lockstep-tx/lockstep/participants/internal/outcome"
 	"github.com/lockstep-tx/lockstep/region/history"
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 	"github.com/lockstep-tx/lockstep/region/storecheck"
 )
 
@@ -34,7 +35,7 @@ func (s *store) ResetHomes(ctx context.Context, homes []storecheck.Home) error {
 func (s *store) readOutcomes(ctx context.Context, in history.Outcomes) (history.Outcomes, error) {
 	page := history.Outcomes{Branches: map[string]string{}}
 	query := s.dialect.Q(fmt.Sprint("SELECT id, branches FROM lockstep_outcome WHERE id > ? ORDER BY id LIMIT ", outcomesPerPage))
-	err := bulk.EachRow(ctx, barrier.Reading(s.barrier.DB()), query, []any{in.After}, func(rows *sql.Rows) error {
+	err := sqlrows.Each(ctx, barrier.Reading(s.barrier.DB()), query, []any{in.After}, func(rows *sql.Rows) error {
 		var lines string
 		err := rows.Scan(&page.After, &lines)
 		page.Branches[page.After] = outcome.Permanent(lines) // The other lines are true only beside their entries.

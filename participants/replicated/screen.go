@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
-	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 // This file has the cheap checks with which the background scanner looks for edits by SQL. They name suspects, and judge nothing.
@@ -56,7 +56,7 @@ func (s *store) nextBalances(ctx context.Context, after string) (ids, unproven [
 		return ids, ids, err
 	}
 	var records []storedRecord
-	err = bulk.EachRow(ctx, db, "SELECT id, slot, record, checksum"+from, []any{s.name, after}, func(rows *sql.Rows) error {
+	err = sqlrows.Each(ctx, db, "SELECT id, slot, record, checksum"+from, []any{s.name, after}, func(rows *sql.Rows) error {
 		id, stored, err := s.scanRecord(rows)
 		ids, records = append(ids, id), append(records, stored)
 		return err
@@ -95,7 +95,7 @@ func (s *store) PostedSums(ctx context.Context, db *sql.DB, fromMillis, beforeMi
 		return sums, s.eachEntry(ctx, db, within, args, func(e entry) { sums[e.changedMillis/1000] += digest(e.checksum(), e.damaged) })
 	}
 	query := s.dialect.Q("SELECT " + columns + " FROM lockstep_entry WHERE " + s.ownRows() + " " + within + " GROUP BY 1")
-	err := bulk.EachRow(ctx, db, query, append([]any{s.name}, args...), func(rows *sql.Rows) error {
+	err := sqlrows.Each(ctx, db, query, append([]any{s.name}, args...), func(rows *sql.Rows) error {
 		var second, sum int64
 		err := rows.Scan(&second, &sum)
 		sums[second] = sum
@@ -112,7 +112,7 @@ func (s *store) PostedBranches(ctx context.Context, db *sql.DB, fromMillis, befo
 	const most = 100_000
 	query := s.dialect.Q(fmt.Sprint("SELECT gid, branch_id FROM lockstep_entry WHERE "+s.ownRows()+" AND state = ? AND changed_ms >= ? AND changed_ms < ? LIMIT ", most))
 	gids, branches = []string{}, []string{}
-	err := bulk.EachRow(ctx, db, query, []any{s.name, posted, fromMillis, beforeMillis}, func(rows *sql.Rows) error {
+	err := sqlrows.Each(ctx, db, query, []any{s.name, posted, fromMillis, beforeMillis}, func(rows *sql.Rows) error {
 		var gid, branch string
 		err := rows.Scan(&gid, &branch)
 		gids, branches = append(gids, gid), append(branches, branch)

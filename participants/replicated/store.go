@@ -21,6 +21,7 @@ import (
 	"github.com/lockstep-tx/lockstep/participants/sqldb"
 	"github.com/lockstep-tx/lockstep/region/batching"
 	"github.com/lockstep-tx/lockstep/region/format"
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 const (
@@ -179,7 +180,7 @@ func (s *store) forUpdate() string {
 type querier = bulk.Querier
 
 func selectIDs(ctx context.Context, q querier, query string, args ...any) (ids []string, err error) {
-	err = bulk.EachRow(ctx, q, query, args, func(rows *sql.Rows) error {
+	err = sqlrows.Each(ctx, q, query, args, func(rows *sql.Rows) error {
 		ids = append(ids, "")
 		return rows.Scan(&ids[len(ids)-1])
 	})

@@ -7,8 +7,8 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
 	"github.com/lockstep-tx/lockstep/participants/sqldb"
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 // Stored reads a participant's records and entries without starting it, for checks before a migration. It writes nothing.
@@ -31,7 +31,7 @@ func (r Stored[S]) store() *store { return &store{name: r.Name, dialect: r.Diale
 func (r Stored[S]) Page(ctx context.Context, tx *sql.Tx, after string) (page []StoredAccount[S], next string, _ error) {
 	s, count := r.store(), 0
 	query := fmt.Sprint("SELECT id, slot, record, checksum FROM lockstep_account WHERE ", s.ownRows(), " AND id > ? ORDER BY id LIMIT ", accountsPerPage)
-	err := bulk.EachRow(ctx, tx, s.dialect.Q(query), []any{s.name, after}, func(rows *sql.Rows) error {
+	err := sqlrows.Each(ctx, tx, s.dialect.Q(query), []any{s.name, after}, func(rows *sql.Rows) error {
 		id, stored, err := s.scanRecord(rows)
 		count++
 		if count == accountsPerPage {

@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
-	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 // VisitProblems serves package branch. It visits the accounts of some slots, each with the reason why its calls would fail, or "".
@@ -50,7 +50,7 @@ func (s *store) visitProblems(ctx context.Context, wanted func(slot int) bool, v
 	intact, flagged := map[string]bool{}, map[string]record{}
 	count := 0
 	query := fmt.Sprintf("SELECT id, slot, record, checksum FROM lockstep_account WHERE participant = ? %s LIMIT %d", clause, accountsPerPage)
-	err = bulk.EachRow(ctx, tx, s.dialect.Q(query), append([]any{s.name}, args...), func(rows *sql.Rows) error {
+	err = sqlrows.Each(ctx, tx, s.dialect.Q(query), append([]any{s.name}, args...), func(rows *sql.Rows) error {
 		var id, text string
 		var slot, checksum int64
 		if err := rows.Scan(&id, &slot, &text, &checksum); err != nil {

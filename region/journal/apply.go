@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"database/sql"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -17,6 +16,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
 	"github.com/lockstep-tx/lockstep/region/slot"
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 // ApplyConfig is what an Applier has to know.
@@ -401,19 +401,16 @@ func (w *applying) repeats(ctx context.Context, tx *sql.Tx, m *Mark, list []*rec
 	have := map[uint64]record.Chain{m.Head.Seq: m.Head.Chain}
 	if first := list[0].Head.Seq; first < m.Head.Seq {
 		at := []any{m.Slot, int64(first - 1), int64(list[len(list)-1].Head.Seq), m.Origin}
-		rows, err := tx.QueryContext(ctx, w.a.j.d.bind(selectChains), append(append(append([]any{}, at...), at...), at...)...)
-		if err != nil {
-			return err
-		}
-		for rows.Next() {
+		err := sqlrows.Each(ctx, tx, w.a.j.d.bind(selectChains), append(append(append([]any{}, at...), at...), at...), func(rows *sql.Rows) error {
 			var seq int64
 			var chain []byte
 			if err := rows.Scan(&seq, &chain); err != nil {
-				return errors.Join(err, rows.Close())
+				return err
 			}
 			have[uint64(seq)] = record.Chain(chain)
-		}
-		if err := errors.Join(rows.Err(), rows.Close()); err != nil {
+			return nil
+		})
+		if err != nil {
 			return err
 		}
 	}

@@ -3,7 +3,6 @@ package journal
 import (
 	"context"
 	"database/sql"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -12,6 +11,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
 	"github.com/lockstep-tx/lockstep/region/sqlconn"
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 // applyGroup has batches of one origin that share their SQL statements. No two have a slot in common. A transaction belongs to
@@ -111,18 +111,15 @@ func (j *database) knownRows(ctx context.Context, tx *sql.Tx, gids [][]byte) (ma
 	}
 	for chunk := range slices.Chunk(gids, most) {
 		query, args := j.selectByGid(chunk)
-		rows, err := tx.QueryContext(sqlconn.Joined(ctx), query, args...)
-		if err != nil {
-			return nil, err
-		}
-		for rows.Next() {
+		err := sqlrows.Each(sqlconn.Joined(ctx), tx, query, args, func(rows *sql.Rows) error {
 			var s stored
 			if err := s.scan(rows.Scan); err != nil {
-				return nil, errors.Join(err, rows.Close())
+				return err
 			}
 			found[s.row.Gid] = &known{row: s.row, trimmed: s.body == 0}
-		}
-		if err := errors.Join(rows.Err(), rows.Close()); err != nil {
+			return nil
+		})
+		if err != nil {
 			return nil, err
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"fmt"
 
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 // This file has the cheap queries with which a drift scan chooses the times that it compares.
@@ -37,21 +38,8 @@ func (j *database) Checksums(ctx context.Context, from, to int64) (sums map[int6
 	return sums, nil
 }
 
-func (j *database) serverChecksums(ctx context.Context, from, to int64) (_ map[int64]int64, err error) {
-	rows, err := j.read.QueryContext(ctx, j.d.bind("SELECT "+j.d.checksums+" FROM lockstep_journal"+j.d.byFinish+finishedWithin+" GROUP BY 1"), from, to)
-	if err != nil {
-		return nil, err
-	}
-	defer func() { err = errors.Join(err, rows.Close()) }()
-	sums := map[int64]int64{}
-	for rows.Next() {
-		var second, sum int64
-		if err := rows.Scan(&second, &sum); err != nil {
-			return nil, err
-		}
-		sums[second] = sum
-	}
-	return sums, rows.Err()
+func (j *database) serverChecksums(ctx context.Context, from, to int64) (map[int64]int64, error) {
+	return sqlrows.Map[int64, int64](ctx, j.read, j.d.bind("SELECT "+j.d.checksums+" FROM lockstep_journal"+j.d.byFinish+finishedWithin+" GROUP BY 1"), from, to)
 }
 
 // Reach returns the time at which the newest transactions of [from, to) begin, or from if there are fewer than that many.

@@ -13,6 +13,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
 	"github.com/lockstep-tx/lockstep/region/slot"
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 // ErrContradicts: a journal's chain is not the one that a seal ends.
@@ -237,20 +238,17 @@ func (j *database) takeOut(ctx context.Context, tx *sql.Tx, origin, n int, seal 
 		n, int64(seal.Seq), origin, int64(seal.Epoch)); err != nil {
 		return err
 	}
-	rows, err := tx.QueryContext(ctx, j.d.bind(selectRow+"WHERE slot = ? AND finish_seq > ? AND finish_epoch % 100 = ? AND finish_epoch <= ?"),
-		n, int64(seal.Seq), origin, int64(seal.Epoch))
-	if err != nil {
-		return err
-	}
 	phases := map[int64]txn.Phase{}
-	for rows.Next() {
-		var s stored
-		if err := s.scan(rows.Scan); err != nil {
-			return errors.Join(err, rows.Close())
-		}
-		phases[s.id] = decidedPhase(&s)
-	}
-	if err := errors.Join(rows.Err(), rows.Close()); err != nil {
+	err := sqlrows.Each(ctx, tx, j.d.bind(selectRow+"WHERE slot = ? AND finish_seq > ? AND finish_epoch % 100 = ? AND finish_epoch <= ?"),
+		[]any{n, int64(seal.Seq), origin, int64(seal.Epoch)}, func(rows *sql.Rows) error {
+			var s stored
+			if err := s.scan(rows.Scan); err != nil {
+				return err
+			}
+			phases[s.id] = decidedPhase(&s)
+			return nil
+		})
+	if err != nil {
 		return err
 	}
 	for id, phase := range phases {

@@ -13,6 +13,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
 	"github.com/lockstep-tx/lockstep/region/slot"
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 // Divergence is an event that could not be applied, or that was taken out, and why. It stays for ever; Settled says that
@@ -102,25 +103,17 @@ func (j *database) SettleDivergence(ctx context.Context, id int64, text string) 
 }
 
 func (j *database) divergences(ctx context.Context, q querierRows, where string, args ...any) ([]Divergence, error) {
-	rows, err := q.QueryContext(ctx, j.d.bind(selectDivergence+where), args...)
-	if err != nil {
-		return nil, err
-	}
-	defer rows.Close()
-	var out []Divergence
-	for rows.Next() {
-		var d Divergence
+	return sqlrows.Collect(ctx, q, j.d.bind(selectDivergence+where), args, func(rows *sql.Rows, d *Divergence) error {
 		var seq, epoch, sealed int64
 		var gid []byte
 		if err := rows.Scan(&d.ID, &d.Origin, &d.Slot, &seq, &epoch, &gid, &sealed, &d.At, &d.Reason, &d.Event, &d.Settled, &d.SettledAt); err != nil {
-			return nil, err
+			return err
 		}
 		d.Seq, d.Epoch, d.Gid, d.Sealed = uint64(seq), uint64(epoch), txn.Gid(gid), slot.Epoch(sealed)
 		d.ID = j.globalID(d.ID)
 		d.name()
-		out = append(out, d)
-	}
-	return out, rows.Err()
+		return nil
+	})
 }
 
 // name fills the epoch and the gid from the event: of rows that were written before there were columns for them.

@@ -12,6 +12,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
 	"github.com/lockstep-tx/lockstep/region/slot"
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 // AppendEvents is engine.Journal's.
@@ -176,30 +177,23 @@ func (j *Journal) Reached(ctx context.Context, n int, seal *slot.Seal) (bool, er
 // Carried gives the live records that left slot n with an epoch, as they were: of each transaction the latest, and none
 // that is finished here. It is the whole only where Reached says so of the epoch's seal.
 func (j *database) Carried(ctx context.Context, n int, epoch slot.Epoch) ([][]byte, error) {
-	out, err := func() ([][]byte, error) {
-		rows, err := j.read.QueryContext(ctx, j.d.bind(`SELECT e.gid, e.body FROM lockstep_event e WHERE e.origin = ? AND e.slot = ? AND e.epoch = ? AND e.kind = 3
+	at := map[string]int{}
+	var out [][]byte
+	err := sqlrows.Each(ctx, j.read, j.d.bind(`SELECT e.gid, e.body FROM lockstep_event e WHERE e.origin = ? AND e.slot = ? AND e.epoch = ? AND e.kind = 3
 			AND NOT EXISTS (SELECT 1 FROM lockstep_journal t WHERE t.gid = e.gid AND t.finish_seq IS NOT NULL) ORDER BY e.seq`),
-			epoch.Region(), n, int64(epoch))
-		if err != nil {
-			return nil, err
-		}
-		defer rows.Close()
-		at := map[string]int{}
-		var out [][]byte
-		for rows.Next() {
+		[]any{epoch.Region(), n, int64(epoch)}, func(rows *sql.Rows) error {
 			var gid, body []byte
 			if err := rows.Scan(&gid, &body); err != nil {
-				return nil, err
+				return err
 			}
 			if i, ok := at[string(gid)]; ok {
 				out[i] = body
-				continue
+				return nil
 			}
 			at[string(gid)] = len(out)
 			out = append(out, body)
-		}
-		return out, rows.Err()
-	}()
+			return nil
+		})
 	if err != nil {
 		return nil, fmt.Errorf("read what slot %d carried in the journal at %s: %w", n, j.where, err)
 	}

@@ -2,12 +2,13 @@ package journal
 
 import (
 	"context"
-	"errors"
+	"database/sql"
 	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 // Finish locates a transaction's finish event.
@@ -24,18 +25,13 @@ func (j *database) Finishes(ctx context.Context, gids []string) (map[string]Fini
 	return out, nil
 }
 
-func (j *database) readFinishes(ctx context.Context, gids []string, out map[string]Finish) (err error) {
+func (j *database) readFinishes(ctx context.Context, gids []string, out map[string]Finish) error {
 	args := make([]any, len(gids))
 	for i, gid := range gids {
 		args[i] = []byte(gid)
 	}
-	rows, err := j.read.QueryContext(ctx, j.d.bind("SELECT gid, phase, COALESCE(finish_epoch, 0), COALESCE(finish_seq, 0) FROM lockstep_journal "+
-		"WHERE finished_at IS NOT NULL AND gid IN (?"+strings.Repeat(", ?", len(gids)-1)+")"), args...)
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, rows.Close()) }()
-	for rows.Next() {
+	return sqlrows.Each(ctx, j.read, j.d.bind("SELECT gid, phase, COALESCE(finish_epoch, 0), COALESCE(finish_seq, 0) FROM lockstep_journal "+
+		"WHERE finished_at IS NOT NULL AND gid IN (?"+strings.Repeat(", ?", len(gids)-1)+")"), args, func(rows *sql.Rows) error {
 		var gid string
 		var phase, epoch, seq int64
 		if err := rows.Scan(&gid, &phase, &epoch, &seq); err != nil {
@@ -44,6 +40,6 @@ func (j *database) readFinishes(ctx context.Context, gids []string, out map[stri
 		if txn.Phase(phase).Finished() {
 			out[gid] = Finish{uint64(epoch), uint64(seq)}
 		}
-	}
-	return rows.Err()
+		return nil
+	})
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/region/slot"
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 // next takes the event after a watermark. wait: its turn has not come. reason: it contradicts what is here.
@@ -162,21 +163,17 @@ func (w *applying) reachedForced(ctx context.Context, tx *sql.Tx, n int, s *slot
 
 func (w *applying) reachedSeal(ctx context.Context, tx *sql.Tx, n int, s *slot.Seal) (bool, error) {
 	if w.others[n] == nil {
-		rows, err := tx.QueryContext(ctx, w.a.j.d.bind("SELECT origin, seq FROM lockstep_event WHERE slot = ? AND kind = 4"), n)
-		if err != nil {
-			return false, err
-		}
-		defer rows.Close()
 		at := map[int]uint64{}
-		for rows.Next() {
+		err := sqlrows.Each(ctx, tx, w.a.j.d.bind("SELECT origin, seq FROM lockstep_event WHERE slot = ? AND kind = 4"), []any{n}, func(rows *sql.Rows) error {
 			var origin int
 			var seq int64
 			if err := rows.Scan(&origin, &seq); err != nil {
-				return false, err
+				return err
 			}
 			at[origin] = max(at[origin], uint64(seq))
-		}
-		if err := rows.Err(); err != nil {
+			return nil
+		})
+		if err != nil {
 			return false, err
 		}
 		w.others[n] = at

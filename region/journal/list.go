@@ -2,6 +2,7 @@ package journal
 
 import (
 	"context"
+	"database/sql"
 	"fmt"
 	"slices"
 	"strconv"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 // Bounds of the ways in which a listing may go; tests make them small.
@@ -257,19 +259,14 @@ func (l *listing) byKind(ctx context.Context) (bool, error) {
 // read finds rows of one condition, the newest first.
 func (l *listing) read(ctx context.Context, c condition) error {
 	args := append(append([]any{}, c.args...), l.match.args...)
-	rows, err := l.j.read.QueryContext(ctx, l.j.d.bind(selectRow+l.j.d.byID+"WHERE "+c.sql+l.match.sql+" ORDER BY id DESC LIMIT ?"), append(args, l.missing())...)
-	if err != nil {
-		return err
-	}
-	defer rows.Close()
-	for rows.Next() {
+	return sqlrows.Each(ctx, l.j.read, l.j.d.bind(selectRow+l.j.d.byID+"WHERE "+c.sql+l.match.sql+" ORDER BY id DESC LIMIT ?"), append(args, l.missing()), func(rows *sql.Rows) error {
 		var s stored
 		if err := s.scan(rows.Scan); err != nil {
 			return err
 		}
 		l.found = append(l.found, s)
-	}
-	return rows.Err()
+		return nil
+	})
 }
 
 // fewBy completes the page from the rows that an index finds, if those are few; false when they are many.
@@ -293,20 +290,7 @@ func (l *listing) allBy(ctx context.Context, index string, c condition) error {
 }
 
 func (l *listing) ids(ctx context.Context, query string, args []any) ([]int64, error) {
-	rows, err := l.j.read.QueryContext(ctx, l.j.d.bind(query), args...)
-	if err != nil {
-		return nil, err
-	}
-	defer rows.Close()
-	var ids []int64
-	for rows.Next() {
-		var id int64
-		if err := rows.Scan(&id); err != nil {
-			return nil, err
-		}
-		ids = append(ids, id)
-	}
-	return ids, rows.Err()
+	return sqlrows.Column[int64](ctx, l.j.read, l.j.d.bind(query), args...)
 }
 
 // fetch reads those of the ids that lie below the cursor and match, the newest first, until the page is full.

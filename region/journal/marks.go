@@ -11,6 +11,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/region/slot"
 	"github.com/lockstep-tx/lockstep/region/sqlconn"
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 // Mark says how far this journal has the chain of (origin, slot).
@@ -120,26 +121,19 @@ func (j *database) Acknowledge(ctx context.Context, origin, peer int, seqs map[i
 
 // Acknowledged gives what Acknowledge noted of an origin, by peer and slot.
 func (j *database) Acknowledged(ctx context.Context, origin int) (map[int]map[int]uint64, error) {
-	out, err := func() (map[int]map[int]uint64, error) {
-		rows, err := j.read.QueryContext(ctx, j.d.bind("SELECT peer, slot, seq FROM lockstep_ack WHERE origin = ?"), origin)
-		if err != nil {
-			return nil, err
+	out := map[int]map[int]uint64{}
+	err := sqlrows.Each(ctx, j.read, j.d.bind("SELECT peer, slot, seq FROM lockstep_ack WHERE origin = ?"), []any{origin}, func(rows *sql.Rows) error {
+		var peer, n int
+		var seq int64
+		if err := rows.Scan(&peer, &n, &seq); err != nil {
+			return err
 		}
-		defer rows.Close()
-		out := map[int]map[int]uint64{}
-		for rows.Next() {
-			var peer, n int
-			var seq int64
-			if err := rows.Scan(&peer, &n, &seq); err != nil {
-				return nil, err
-			}
-			if out[peer] == nil {
-				out[peer] = map[int]uint64{}
-			}
-			out[peer][n] = uint64(seq)
+		if out[peer] == nil {
+			out[peer] = map[int]uint64{}
 		}
-		return out, rows.Err()
-	}()
+		out[peer][n] = uint64(seq)
+		return nil
+	})
 	if err != nil {
 		return nil, fmt.Errorf("read the acknowledgements in the journal at %s: %w", j.where, err)
 	}
@@ -240,32 +234,22 @@ func (j *database) Unstop(ctx context.Context, origin, n int) (bool, error) {
 	return touched > 0, nil
 }
 
-type querierRows interface {
-	QueryContext(ctx context.Context, query string, args ...any) (*sql.Rows, error)
-}
+type querierRows = sqlrows.Querier
 
 func (j *database) marks(ctx context.Context, q querierRows, stmt string, args ...any) ([]Mark, error) {
-	rows, err := q.QueryContext(ctx, j.d.bind(stmt), args...)
-	if err != nil {
-		return nil, err
-	}
-	defer rows.Close()
-	var out []Mark
-	for rows.Next() {
-		var m Mark
+	return sqlrows.Collect(ctx, q, j.d.bind(stmt), args, func(rows *sql.Rows, m *Mark) error {
 		var epoch, seq, frozen, bounded int64
 		var sealed int
 		var chain []byte
 		if err := rows.Scan(&m.Origin, &m.Slot, &epoch, &seq, &chain, &m.Stopped, &m.UpdatedAt, &frozen, &bounded, &sealed); err != nil {
-			return nil, err
+			return err
 		}
 		m.Epoch, m.Head.Seq, m.sealed = uint64(epoch), uint64(seq), sealed != 0
 		m.Frozen, m.Bounded = uint64(frozen), uint64(bounded)
 		if len(chain) != len(m.Head.Chain) {
-			return nil, fmt.Errorf("origin %d, slot %d: %w: its chain has %d bytes", m.Origin, m.Slot, record.ErrCorrupt, len(chain))
+			return fmt.Errorf("origin %d, slot %d: %w: its chain has %d bytes", m.Origin, m.Slot, record.ErrCorrupt, len(chain))
 		}
 		copy(m.Head.Chain[:], chain)
-		out = append(out, m)
-	}
-	return out, rows.Err()
+		return nil
+	})
 }

@@ -3,7 +3,6 @@ package journal
 import (
 	"context"
 	"database/sql"
-	"errors"
 	"fmt"
 	"math/bits"
 	"slices"
@@ -12,6 +11,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
 	"github.com/lockstep-tx/lockstep/region/slot"
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 // This file reads parts of many chains with one statement.
@@ -92,18 +92,8 @@ func (j *database) selectSpans(spans []Span) (string, []any) {
 	return query, []any{columns[0], columns[1], columns[2], columns[3]}
 }
 
-func (j *database) eachRow(ctx context.Context, query string, args []any, visit func(*sql.Rows) error) (err error) {
-	rows, err := j.read.QueryContext(ctx, j.d.bind(query), args...)
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, rows.Close()) }()
-	for rows.Next() {
-		if err := visit(rows); err != nil {
-			return err
-		}
-	}
-	return rows.Err()
+func (j *database) eachRow(ctx context.Context, query string, args []any, visit func(*sql.Rows) error) error {
+	return sqlrows.Each(ctx, j.read, j.d.bind(query), args, visit)
 }
 
 // contiguous returns the events up to the first gap or trimmed body. It returns ErrTrimmed if the first body is trimmed.

@@ -9,6 +9,8 @@ import (
 	"strconv"
 	"sync/atomic"
 	"time"
+
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 // ErrNotReplicated means that a commit may exist only on the primary. Repeat the work.
@@ -41,22 +43,10 @@ type MySQLReplication struct {
 }
 
 // ReadMySQLReplication needs a privilege only under Group Replication: SELECT on performance_schema.replication_group_members.
-func ReadMySQLReplication(ctx context.Context, db *sql.DB) (_ MySQLReplication, err error) {
-	rows, err := db.QueryContext(ctx, `SHOW GLOBAL VARIABLES WHERE Variable_name LIKE 'rpl_semi_sync%'
+func ReadMySQLReplication(ctx context.Context, db *sql.DB) (MySQLReplication, error) {
+	variables, err := sqlrows.Map[string, string](ctx, db, `SHOW GLOBAL VARIABLES WHERE Variable_name LIKE 'rpl_semi_sync%'
 		OR Variable_name IN ('group_replication_group_name', 'group_replication_consistency', 'wsrep_on')`)
 	if err != nil {
-		return MySQLReplication{}, err
-	}
-	defer func() { err = errors.Join(err, rows.Close()) }()
-	variables := map[string]string{}
-	for rows.Next() {
-		var name, value string
-		if err := rows.Scan(&name, &value); err != nil {
-			return MySQLReplication{}, err
-		}
-		variables[name] = value
-	}
-	if err := rows.Err(); err != nil {
 		return MySQLReplication{}, err
 	}
 	var g group

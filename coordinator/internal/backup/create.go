@@ -15,6 +15,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/internal/health"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/identity"
 	"github.com/lockstep-tx/lockstep/region/journal"
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 // Source is a running region.
@@ -174,13 +175,8 @@ func (l *Local) addDump(ctx context.Context, db *database, f File) error {
 }
 
 func readPositions(ctx context.Context, journalDB *database, positions map[int]map[int]uint64) error {
-	return journalDB.with(func(db *sql.DB) (err error) {
-		rows, err := db.QueryContext(ctx, "SELECT origin, slot, seq FROM lockstep_watermark WHERE seq > 0 UNION ALL SELECT origin, slot, seq FROM lockstep_published WHERE seq > 0")
-		if err != nil {
-			return err
-		}
-		defer func() { err = errors.Join(err, rows.Close()) }()
-		for rows.Next() {
+	return journalDB.with(func(db *sql.DB) error {
+		return sqlrows.Each(ctx, db, "SELECT origin, slot, seq FROM lockstep_watermark WHERE seq > 0 UNION ALL SELECT origin, slot, seq FROM lockstep_published WHERE seq > 0", nil, func(rows *sql.Rows) error {
 			var origin, n int
 			var seq uint64
 			if err := rows.Scan(&origin, &n, &seq); err != nil {
@@ -190,7 +186,7 @@ func readPositions(ctx context.Context, journalDB *database, positions map[int]m
 				positions[origin] = map[int]uint64{}
 			}
 			positions[origin][n] = max(positions[origin][n], seq)
-		}
-		return rows.Err()
+			return nil
+		})
 	})
 }

@@ -12,9 +12,9 @@ import (
 	"reflect"
 	"strings"
 
-	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/balance"
 	"github.com/lockstep-tx/lockstep/participants/payment"
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 type importCmd struct {
@@ -110,7 +110,7 @@ func (c *importCmd) openSource(ctx context.Context, set *assembly) (_ *importSou
 
 func (from *importSource) pairs(ctx context.Context, query string) (map[string][]string, error) {
 	all := map[string][]string{}
-	return all, bulk.EachRow(ctx, from.merchant.DB(), query, nil, func(rows *sql.Rows) error {
+	return all, sqlrows.Each(ctx, from.merchant.DB(), query, nil, func(rows *sql.Rows) error {
 		var key, value string
 		err := rows.Scan(&key, &value)
 		all[key] = append(all[key], value)

@@ -7,13 +7,13 @@ package bulk
 import (
 	"context"
 	"database/sql"
-	"errors"
 	"fmt"
 	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/lockstep-tx/lockstep/region/sqlconn"
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 // Dialect selects the database. The zero value is SQLite.
@@ -28,9 +28,7 @@ const (
 )
 
 // Querier is a database or a transaction.
-type Querier interface {
-	QueryContext(ctx context.Context, query string, args ...any) (*sql.Rows, error)
-}
+type Querier = sqlrows.Querier
 
 // Table describes a table. It is safe for concurrent use, and must not be copied.
 type Table struct {
@@ -72,33 +70,23 @@ func Select[K string | int64](ctx context.Context, q Querier, t *Table, query st
 			_, err := tx.ExecContext(sqlconn.Joined(ctx), query, args...)
 			return err
 		}
-		return EachRow(sqlconn.Joined(ctx), q, query, args, scan)
+		return sqlrows.Each(sqlconn.Joined(ctx), q, query, args, scan)
 	}
 	for chunk := range slices.Chunk(keys, t.maxArguments()) {
 		all := slices.Clip(args)
 		for _, key := range chunk {
 			all = append(all, key)
 		}
-		if err := EachRow(ctx, q, strings.Replace(query, Keys, "IN "+tuple(len(chunk)), 1), all, scan); err != nil {
+		if err := sqlrows.Each(ctx, q, strings.Replace(query, Keys, "IN "+tuple(len(chunk)), 1), all, scan); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// EachRow runs a query and calls scan for each row.
-func EachRow(ctx context.Context, q Querier, query string, args []any, scan func(*sql.Rows) error) (err error) {
-	rows, err := q.QueryContext(ctx, query, args...)
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, rows.Close()) }()
-	for rows.Next() {
-		if err := scan(rows); err != nil {
-			return err
-		}
-	}
-	return rows.Err()
+// EachRow is sqlrows.Each, for packages that may not import the shared layer.
+func EachRow(ctx context.Context, q Querier, query string, args []any, scan func(*sql.Rows) error) error {
+	return sqlrows.Each(ctx, q, query, args, scan)
 }
 
 type deferringKey struct{}

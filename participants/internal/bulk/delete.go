@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 // Delete deletes and counts the rows whose columns have one of the keys' values. An index must begin with these columns.
@@ -49,7 +51,7 @@ func (t *Table) Remove(ctx context.Context, tx *sql.Tx, columns []string, keys [
 
 func (t *Table) removeByID(ctx context.Context, tx *sql.Tx, condition string, args []any) error {
 	var ids []any
-	err := EachRow(ctx, tx, "SELECT id FROM "+t.Name+" WHERE "+condition, args, func(rows *sql.Rows) error {
+	err := sqlrows.Each(ctx, tx, "SELECT id FROM "+t.Name+" WHERE "+condition, args, func(rows *sql.Rows) error {
 		var id int64
 		err := rows.Scan(&id)
 		ids = append(ids, id)

@@ -11,7 +11,7 @@ import (
 	"strings"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
-	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 // ErrNoTable means that the table does not exist, or that the database user cannot see it.
@@ -162,7 +162,7 @@ func (r *reader) query(ctx context.Context, query string, args ...any) (all []ro
 	if r.err != nil {
 		return nil
 	}
-	r.err = bulk.EachRow(ctx, r.db, query, args, func(rows *sql.Rows) error {
+	r.err = sqlrows.Each(ctx, r.db, query, args, func(rows *sql.Rows) error {
 		names, err := rows.Columns()
 		if err != nil {
 			return err

@@ -18,6 +18,7 @@ import (
 	"github.com/lockstep-tx/lockstep/participants/internal/sqlformat"
 	"github.com/lockstep-tx/lockstep/participants/sqldb"
 	"github.com/lockstep-tx/lockstep/region/format"
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 // Definition is one revision of an account's definition. An opening is revision 1.
@@ -153,7 +154,7 @@ func (s *Store) listOf(ctx context.Context, q querier, participant, clause strin
 	if !s.Enabled() {
 		return nil, nil
 	}
-	err = bulk.EachRow(ctx, q, s.Dialect.Q(s.query(clause)), append([]any{participant}, args...), collect(&out))
+	err = sqlrows.Each(ctx, q, s.Dialect.Q(s.query(clause)), append([]any{participant}, args...), collect(&out))
 	return out, err
 }
 

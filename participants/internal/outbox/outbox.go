@@ -14,6 +14,7 @@ import (
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
 	"github.com/lockstep-tx/lockstep/participants/sqldb"
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 // Item names one payment or refund, and the account that records it.
@@ -131,7 +132,7 @@ func (o *Outbox) Count(ctx context.Context) (n int, err error) {
 // Page returns up to limit items after the given one, ordered by merchant and id.
 func (o *Outbox) Page(ctx context.Context, after Item, limit int) (items []Item, _ error) {
 	query := o.dialect.Q("SELECT merchant, id, account, at_ms FROM " + o.table.Name + " WHERE (merchant, id) > (?, ?) ORDER BY merchant, id LIMIT ?")
-	err := bulk.EachRow(ctx, barrier.Reading(o.db), query, []any{after.Merchant, after.ID, limit}, func(rows *sql.Rows) error {
+	err := sqlrows.Each(ctx, barrier.Reading(o.db), query, []any{after.Merchant, after.ID, limit}, func(rows *sql.Rows) error {
 		var item Item
 		err := rows.Scan(&item.Merchant, &item.ID, &item.Account, &item.AtMS)
 		items = append(items, item)

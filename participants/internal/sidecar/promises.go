@@ -12,8 +12,8 @@ import (
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/branch"
-	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
 	"github.com/lockstep-tx/lockstep/participants/sqldb"
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 // This file keeps the plan of a registered branch until its client sends the try, which may reach another process.
@@ -61,7 +61,7 @@ func (p promise) key() string { return p.branchDigest + p.payloadDigest }
 // find returns no plan if none was promised. isRegistered is also true if the branch was registered with another payload.
 func (p promises) find(ctx context.Context, want promise) (plan json.RawMessage, isRegistered bool, err error) {
 	bounds := []any{want.branchDigest + strings.Repeat("0", digestLength), want.branchDigest + strings.Repeat("f", digestLength)}
-	err = bulk.EachRow(ctx, p.db, p.dialect.Q("SELECT request, plan FROM lockstep_plan WHERE request BETWEEN ? AND ?"), bounds, func(rows *sql.Rows) error {
+	err = sqlrows.Each(ctx, p.db, p.dialect.Q("SELECT request, plan FROM lockstep_plan WHERE request BETWEEN ? AND ?"), bounds, func(rows *sql.Rows) error {
 		var key, text string
 		err := rows.Scan(&key, &text)
 		isRegistered = true

@@ -16,10 +16,10 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/api/client"
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/branch"
-	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
 	"github.com/lockstep-tx/lockstep/participants/internal/testdb"
 	"github.com/lockstep-tx/lockstep/region/plans"
 	"github.com/lockstep-tx/lockstep/region/protocol"
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 // regions stands in for the coordinators of two regions. East is the home of every account.
@@ -198,7 +198,7 @@ func (r *regions) Read(_ context.Context, request *client.ReadRequest) (values [
 func (d database) query(query string) string {
 	d.t.Helper()
 	var lines []string
-	must(d.t, bulk.EachRow(d.t.Context(), d.db, portableTypes[d.dialect.Dialect].Replace(query), nil, func(rows *sql.Rows) error {
+	must(d.t, sqlrows.Each(d.t.Context(), d.db, portableTypes[d.dialect.Dialect].Replace(query), nil, func(rows *sql.Rows) error {
 		names, err := rows.Columns()
 		must(d.t, err)
 		var targets []any

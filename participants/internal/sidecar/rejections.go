@@ -16,6 +16,7 @@ import (
 	"github.com/lockstep-tx/lockstep/participants/internal/catalog"
 	"github.com/lockstep-tx/lockstep/participants/internal/sqlformat"
 	"github.com/lockstep-tx/lockstep/region/protocol"
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 // This file asks the database whether it would reject a value. A failed statement would end the transaction of a whole batch.
@@ -104,7 +105,7 @@ func (l *layout) attempt(ctx context.Context, tx *sql.Tx, statement string, args
 }
 
 func hasRow(ctx context.Context, q bulk.Querier, query string, args ...any) (found bool, _ error) {
-	err := bulk.EachRow(ctx, q, query, args, func(*sql.Rows) error {
+	err := sqlrows.Each(ctx, q, query, args, func(*sql.Rows) error {
 		found = true
 		return nil
 	})

@@ -13,6 +13,7 @@ import (
 	"github.com/lockstep-tx/lockstep/participants/internal/catalog"
 	"github.com/lockstep-tx/lockstep/participants/replicated"
 	"github.com/lockstep-tx/lockstep/region/sqlconn"
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 // This file reads the team's table. Every name in its statements is quoted.
@@ -95,7 +96,7 @@ func eachStored(ctx context.Context, q bulk.Querier, query string, args []any, c
 	for i := range stored {
 		targets[i] = &stored[i]
 	}
-	return bulk.EachRow(ctx, q, query, args, func(rows *sql.Rows) error {
+	return sqlrows.Each(ctx, q, query, args, func(rows *sql.Rows) error {
 		if err := rows.Scan(targets...); err != nil {
 			return err
 		}

@@ -2,8 +2,10 @@ package dayend
 
 import (
 	"context"
+	"database/sql"
 
 	"github.com/lockstep-tx/lockstep/region/reconcile/channelfile"
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 // This file explains in the sums what they have on another day than the payments: sums go by the time at which money was posted, and
@@ -60,21 +62,14 @@ func (b *Book) crossing(ctx context.Context, at of, before string, posted, decid
 
 // crossed reads what crossed a day's end when its sums were compared.
 func (b *Book) crossed(ctx context.Context, at of) (out []Crossing, err error) {
-	rows, err := b.DB.QueryContext(ctx, b.Dialect.Q("SELECT pool_key, currency, amount, side FROM recon_pool WHERE channel = ? AND kind = ? AND left_day = ?"), at.channel, string(at.kind), at.day)
-	if err != nil {
-		return nil, err
-	}
-	defer rows.Close()
-	for rows.Next() {
-		var x Crossing
+	return sqlrows.Collect(ctx, b.DB, b.Dialect.Q("SELECT pool_key, currency, amount, side FROM recon_pool WHERE channel = ? AND kind = ? AND left_day = ?"), []any{at.channel, string(at.kind), at.day}, func(rows *sql.Rows, x *Crossing) error {
 		var side string
 		if err := rows.Scan(&x.Key, &x.Currency, &x.Amount, &side); err != nil {
-			return nil, err
+			return err
 		}
 		x.Posted = side == "ours"
-		out = append(out, x)
-	}
-	return out, rows.Err()
+		return nil
+	})
 }
 
 // pooled is how what crosses a day's end stands in the pool of the sums, where nothing waits: it left on its own day.

@@ -10,6 +10,7 @@ import (
 	"github.com/lockstep-tx/lockstep/participants/payment"
 	"github.com/lockstep-tx/lockstep/participants/sqldb"
 	"github.com/lockstep-tx/lockstep/region/reconcile/channelfile"
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 const machine = "lockstep recon"
@@ -379,18 +380,7 @@ type Reversal struct {
 
 // Reversals are all of them, oldest first.
 func (b *Book) Reversals(ctx context.Context) ([]Reversal, error) {
-	rows, err := b.DB.QueryContext(ctx, "SELECT id, finding, state, outcome, begun_ms, done_ms FROM recon_reversal ORDER BY begun_ms, id")
-	if err != nil {
-		return nil, err
-	}
-	defer rows.Close()
-	var out []Reversal
-	for rows.Next() {
-		var r Reversal
-		if err := rows.Scan(&r.ID, &r.Finding, &r.State, &r.Outcome, &r.BegunMS, &r.DoneMS); err != nil {
-			return nil, err
-		}
-		out = append(out, r)
-	}
-	return out, rows.Err()
+	return sqlrows.Collect(ctx, b.DB, "SELECT id, finding, state, outcome, begun_ms, done_ms FROM recon_reversal ORDER BY begun_ms, id", nil, func(rows *sql.Rows, r *Reversal) error {
+		return rows.Scan(&r.ID, &r.Finding, &r.State, &r.Outcome, &r.BegunMS, &r.DoneMS)
+	})
 }

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/region/reconcile/channelfile"
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 // Candidate is an unmatched record on the other side that may be the same payment under an altered reference.
@@ -140,21 +141,10 @@ func (b *Book) unmatchedLines(ctx context.Context, at of, list []Finding, fresh 
 
 // waitingLines reads the unmatched statement lines in the suspense pool.
 func (b *Book) waitingLines(ctx context.Context, at of) ([]Row, error) {
-	rows, err := b.DB.QueryContext(ctx, b.Dialect.Q(`SELECT pool_key, amount, currency, state, at_ms, line_no FROM recon_pool
-		WHERE channel = ? AND kind = ? AND left_day = '' AND side = 'theirs' AND ahead = 0`), at.channel, string(at.kind))
-	if err != nil {
-		return nil, err
-	}
-	defer func() { _ = rows.Close() }() // rows.Err reports read errors
-	var lines []Row
-	for rows.Next() {
-		var r Row
-		if err := rows.Scan(&r.Key, &r.Amount, &r.Currency, &r.State, &r.AtMS, &r.Line); err != nil {
-			return nil, err
-		}
-		lines = append(lines, r)
-	}
-	return lines, rows.Err()
+	return sqlrows.Collect(ctx, b.DB, b.Dialect.Q(`SELECT pool_key, amount, currency, state, at_ms, line_no FROM recon_pool
+		WHERE channel = ? AND kind = ? AND left_day = '' AND side = 'theirs' AND ahead = 0`), []any{at.channel, string(at.kind)}, func(rows *sql.Rows, r *Row) error {
+		return rows.Scan(&r.Key, &r.Amount, &r.Currency, &r.State, &r.AtMS, &r.Line)
+	})
 }
 
 func mayBe(candidates []Candidate) string {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/participants/sqldb"
 	"github.com/lockstep-tx/lockstep/region/reconcile/channelfile"
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 // Class of a difference.
@@ -149,29 +150,21 @@ func (b *Book) Each(ctx context.Context, f Filter, each func(Finding) error) err
 }
 
 func (b *Book) findings(ctx context.Context, where string, args ...any) ([]Finding, error) {
-	rows, err := b.DB.QueryContext(ctx, b.Dialect.Q("SELECT body, status, outcome, who, attempts, ended_ms FROM recon_finding WHERE "+where), args...)
-	if err != nil {
-		return nil, err
-	}
-	defer rows.Close()
-	var out []Finding
-	for rows.Next() {
-		var f Finding
+	return sqlrows.Collect(ctx, b.DB, b.Dialect.Q("SELECT body, status, outcome, who, attempts, ended_ms FROM recon_finding WHERE "+where), args, func(rows *sql.Rows, f *Finding) error {
 		var body []byte
 		var status Status
 		var outcome, who string
 		var attempts int
 		var ended int64
 		if err := rows.Scan(&body, &status, &outcome, &who, &attempts, &ended); err != nil {
-			return nil, err
+			return err
 		}
-		if err := json.Unmarshal(body, &f); err != nil {
-			return nil, fmt.Errorf("finding: %w", err)
+		if err := json.Unmarshal(body, f); err != nil {
+			return fmt.Errorf("finding: %w", err)
 		}
 		f.Status, f.Outcome, f.Who, f.Attempts, f.EndedMS = status, outcome, who, attempts, ended
-		out = append(out, f)
-	}
-	return out, rows.Err()
+		return nil
+	})
 }
 
 // ErrNoFinding says that there is no such finding.

@@ -17,6 +17,7 @@ import (
 	"github.com/lockstep-tx/lockstep/participants/payment"
 	"github.com/lockstep-tx/lockstep/participants/sqldb"
 	"github.com/lockstep-tx/lockstep/region/reconcile/channelfile"
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 // File is a channel's file that was loaded.
@@ -335,18 +336,7 @@ func (b *Book) Files(ctx context.Context, channel string, kind channelfile.Kind,
 }
 
 func (b *Book) files(ctx context.Context, where string, args ...any) ([]File, error) {
-	rows, err := b.DB.QueryContext(ctx, b.Dialect.Q("SELECT "+fileColumns+" FROM recon_file WHERE "+where), args...)
-	if err != nil {
-		return nil, err
-	}
-	defer rows.Close()
-	var out []File
-	for rows.Next() {
-		var f File
-		if err := f.scan(rows); err != nil {
-			return nil, err
-		}
-		out = append(out, f)
-	}
-	return out, rows.Err()
+	return sqlrows.Collect(ctx, b.DB, b.Dialect.Q("SELECT "+fileColumns+" FROM recon_file WHERE "+where), args, func(rows *sql.Rows, f *File) error {
+		return f.scan(rows)
+	})
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/lockstep-tx/lockstep/region/reconcile/channelfile"
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 // poolMax is how many rows may wait, beyond as many as may differ. They are no differences: it bounds the memory that they take.
@@ -59,24 +60,15 @@ func (b *Book) pool(ctx context.Context, at of, most int) (map[string][]*pooled,
 // of those that were posted on one side of a cut and decided on the other. What no merchant can be said of explains nothing in sums by merchant.
 func (b *Book) straddled(ctx context.Context, at of, before string, r *Run, ours Ours, res *Result) (map[string]sum, error) {
 	by, _ := ours.(ByMerchant)
-	rows, err := b.DB.QueryContext(ctx, b.Dialect.Q(`SELECT pool_key, currency,
+	// what is open there is in no sum
+	all, err := sqlrows.Collect(ctx, b.DB, b.Dialect.Q(`SELECT pool_key, currency,
 			amount * (CASE WHEN pool_key LIKE '%/%' THEN -1 ELSE 1 END),
 			(CASE WHEN side = 'ours' THEN 1 ELSE -1 END) * ((CASE WHEN day > ? AND day <= ? THEN 1 ELSE 0 END) - (CASE WHEN left_day > ? AND left_day <= ? THEN 1 ELSE 0 END))
 		FROM recon_pool WHERE channel = ? AND kind = ? AND NOT (side = 'theirs' AND state = ?) AND (day > ? AND day <= ? OR left_day > ? AND left_day <= ?)`),
-		before, at.day, before, at.day, at.channel, string(channelfile.Business), int(channelfile.Open), before, at.day, before, at.day) // what is open there is in no sum
+		[]any{before, at.day, before, at.day, at.channel, string(channelfile.Business), int(channelfile.Open), before, at.day, before, at.day}, func(rows *sql.Rows, x *straddler) error {
+			return rows.Scan(&x.key, &x.currency, &x.amount, &x.times)
+		})
 	if err != nil {
-		return nil, err
-	}
-	defer rows.Close()
-	var all []straddler
-	for rows.Next() {
-		var x straddler
-		if err := rows.Scan(&x.key, &x.currency, &x.amount, &x.times); err != nil {
-			return nil, err
-		}
-		all = append(all, x)
-	}
-	if err := rows.Err(); err != nil {
 		return nil, err
 	}
 	undone, err := b.undone(ctx, at, before, r)

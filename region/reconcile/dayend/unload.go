@@ -12,6 +12,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/participants/sqldb"
 	"github.com/lockstep-tx/lockstep/region/reconcile/channelfile"
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 // This file takes back files that turned out to be not their day's, so that the right ones can take their place. What was compared stays.
@@ -140,20 +141,8 @@ func (b *Book) still(ctx context.Context, tx *sql.Tx, at of, digests []string) e
 	if _, err := tx.ExecContext(ctx, b.Dialect.Q("UPDATE recon_file SET loaded_ms = loaded_ms"+where), args...); err != nil { // their lock
 		return err
 	}
-	rows, err := tx.QueryContext(ctx, b.Dialect.Q("SELECT digest FROM recon_file"+where+" ORDER BY part"), args...)
-	if err != nil {
-		return err
-	}
-	defer rows.Close()
-	var now []string
-	for rows.Next() {
-		var digest string
-		if err := rows.Scan(&digest); err != nil {
-			return err
-		}
-		now = append(now, digest)
-	}
-	if err := rows.Err(); err != nil || slices.Equal(now, digests) {
+	now, err := sqlrows.Column[string](ctx, tx, b.Dialect.Q("SELECT digest FROM recon_file"+where+" ORDER BY part"), args...)
+	if err != nil || slices.Equal(now, digests) {
 		return err
 	}
 	return &NotReadyError{Field: "file", Text: fmt.Sprintf("the files of %s were unloaded during the comparison; nothing was recorded", at)}

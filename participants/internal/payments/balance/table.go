@@ -4,7 +4,6 @@ import (
 	"context"
 	"database/sql"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"strings"
 
@@ -13,6 +12,7 @@ import (
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/core"
 	"github.com/lockstep-tx/lockstep/participants/mutant"
 	"github.com/lockstep-tx/lockstep/participants/replicated"
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 	"github.com/lockstep-tx/lockstep/region/storecheck"
 )
 
@@ -104,7 +104,7 @@ func (s *Service) readRows(ctx context.Context, tx *sql.Tx, ids []string) (map[s
 func (s *Service) readBalances(ctx context.Context, db *sql.DB, first, last string) (map[string]string, error) {
 	texts := map[string]string{}
 	query := s.dialect.Q("SELECT " + columns + " FROM shop_account WHERE id >= ? AND id <= ? AND " + balanceIDs)
-	err := bulk.EachRow(ctx, db, query, []any{first, last}, func(rows *sql.Rows) error {
+	err := sqlrows.Each(ctx, db, query, []any{first, last}, func(rows *sql.Rows) error {
 		var id, state string
 		var x core.Index
 		err := rows.Scan(&id, &state, &x.Kind, &x.Ref, &x.Owner, &x.PaymentState, &x.DueMS, &x.KeyHash)
@@ -142,19 +142,14 @@ func (s *Service) ordersOfKeys(ctx context.Context, ids []string) (orders []stri
 }
 
 // scan visits this region's rows that match a SQL clause. Its order and limit apply within each database.
-func (s *Service) scan(ctx context.Context, clause string, args []any, visit func(id string, a core.Account)) (err error) {
+func (s *Service) scan(ctx context.Context, clause string, args []any, visit func(id string, a core.Account)) error {
 	if s.shards != nil {
 		return s.eachDatabase(func(database *Service) error { return database.scan(ctx, clause, args, visit) })
 	}
 	if err := storecheck.UnlessUnconfirmed(s.CheckStores(ctx)); err != nil {
 		return err
 	}
-	rows, err := barrier.Reading(s.db).QueryContext(ctx, s.dialect.Q("SELECT id, state FROM shop_account WHERE "+clause), args...)
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, rows.Close()) }()
-	for rows.Next() {
+	return sqlrows.Each(ctx, barrier.Reading(s.db), s.dialect.Q("SELECT id, state FROM shop_account WHERE "+clause), args, func(rows *sql.Rows) error {
 		var id string
 		var state sql.RawBytes
 		if err := rows.Scan(&id, &state); err != nil {
@@ -165,6 +160,6 @@ func (s *Service) scan(ctx context.Context, clause string, args []any, visit fun
 			return fmt.Errorf("the row of account %q is damaged; run lockstep drift run: %w", id, err)
 		}
 		visit(id, a)
-	}
-	return rows.Err()
+		return nil
+	})
 }

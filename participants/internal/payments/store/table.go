@@ -4,7 +4,6 @@ import (
 	"context"
 	"database/sql"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"maps"
 
@@ -12,6 +11,7 @@ import (
 	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
 	"github.com/lockstep-tx/lockstep/participants/replicated"
 	"github.com/lockstep-tx/lockstep/region/format"
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 func (s *Store) migrate(ctx context.Context) error {
@@ -102,13 +102,8 @@ func (s *Store) readRows(ctx context.Context, tx *sql.Tx, ids []string) (map[str
 }
 
 // Scan visits this region's rows that match a SQL clause, homes and replicas alike. visit must not use the store.
-func (s *Store) Scan(ctx context.Context, clause string, args []any, visit func(id string, a Account) error) (err error) {
-	rows, err := barrier.Reading(s.db).QueryContext(ctx, s.dialect.Q("SELECT id, state FROM gateway_record WHERE "+clause), args...)
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, rows.Close()) }()
-	for rows.Next() {
+func (s *Store) Scan(ctx context.Context, clause string, args []any, visit func(id string, a Account) error) error {
+	return sqlrows.Each(ctx, barrier.Reading(s.db), s.dialect.Q("SELECT id, state FROM gateway_record WHERE "+clause), args, func(rows *sql.Rows) error {
 		var id string
 		var state sql.RawBytes
 		var a Account
@@ -118,28 +113,11 @@ func (s *Store) Scan(ctx context.Context, clause string, args []any, visit func(
 		if err := json.Unmarshal(state, &a); err != nil {
 			return fmt.Errorf("the row of account %q is damaged; run lockstep drift run: %w", id, err)
 		}
-		if err := visit(id, a); err != nil {
-			return err
-		}
-	}
-	return rows.Err()
+		return visit(id, a)
+	})
 }
 
 // Due returns the UpdatedMS of each document in this region whose DueMS has passed, by id.
 func (s *Store) Due(ctx context.Context, nowMS int64) (due map[string]int64, err error) {
-	rows, err := barrier.Reading(s.db).QueryContext(ctx, s.dialect.Q("SELECT id, updated_ms FROM gateway_record WHERE due_ms BETWEEN 1 AND ?"), nowMS)
-	if err != nil {
-		return nil, err
-	}
-	defer func() { err = errors.Join(err, rows.Close()) }()
-	due = map[string]int64{}
-	for rows.Next() {
-		var id string
-		var updated int64
-		if err := rows.Scan(&id, &updated); err != nil {
-			return nil, err
-		}
-		due[id] = updated
-	}
-	return due, rows.Err()
+	return sqlrows.Map[string, int64](ctx, barrier.Reading(s.db), s.dialect.Q("SELECT id, updated_ms FROM gateway_record WHERE due_ms BETWEEN 1 AND ?"), nowMS)
 }
