@@ -10,7 +10,6 @@ import (
 	"context"
 	"crypto/sha256"
 	"database/sql"
-	"errors"
 	"fmt"
 	"net/url"
 	"strings"
@@ -22,6 +21,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/chaos/history"
 	"github.com/lockstep-tx/lockstep/chaos/tap"
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 // Account is one account's row, or the sum of its rows.
@@ -235,19 +235,10 @@ func reading(ctx context.Context, address string, f func(tx *sql.Tx, kind string
 
 // all reads the rows of a query.
 func all[T any](tx *sql.Tx, query string, scan func(rows *sql.Rows, t *T) error) (out []T, err error) {
-	rows, err := tx.Query(query)
-	if err != nil {
+	if out, err = sqlrows.Collect(context.Background(), tx, query, nil, scan); err != nil {
 		return nil, fmt.Errorf("%.60s…: %w", query, err)
 	}
-	defer func() { err = errors.Join(err, rows.Close()) }()
-	for rows.Next() {
-		var t T
-		if err := scan(rows, &t); err != nil {
-			return nil, err
-		}
-		out = append(out, t)
-	}
-	return out, rows.Err()
+	return out, nil
 }
 
 func accounts(tx *sql.Tx) ([]Account, error) {

@@ -51,9 +51,9 @@ type stuffed struct {
 	since int64
 }
 
-func (a *stuffed) names() string {
+func diskNames(disks []proc.Disk) string {
 	var out []string
-	for _, d := range a.disks {
+	for _, d := range disks {
 		out = append(out, d.Node.Name)
 	}
 	return strings.Join(out, ", ")
@@ -91,7 +91,7 @@ func (a *stuffed) Effective(ctx context.Context) (Evidence, error) {
 				ended++
 			}
 		}
-		return Evidence{fmt.Sprintf("%d of %d volumes (%s) refuse a write because they are full; %d branch calls failed since, and %d of the processes have exited", n, len(a.disks), a.names(), failed, ended),
+		return Evidence{fmt.Sprintf("%d of %d volumes (%s) refuse a write because they are full; %d branch calls failed since, and %d of the processes have exited", n, len(a.disks), diskNames(a.disks), failed, ended),
 			map[string]int64{"full": int64(n), "failed": int64(failed), "ended": int64(ended)}}, n == len(a.disks) && (failed >= 10 || ended > 0), err
 	})
 }
@@ -121,7 +121,7 @@ func (a *stuffed) Recovered(ctx context.Context) (Evidence, error) {
 				up++
 			}
 		}
-		return Evidence{What: fmt.Sprintf("%d of %d volumes are full; %d of %s are running", n, len(a.disks), up, a.names())}, n == 0 && up == len(a.disks), err
+		return Evidence{What: fmt.Sprintf("%d of %d volumes are full; %d of %s are running", n, len(a.disks), up, diskNames(a.disks))}, n == 0 && up == len(a.disks), err
 	})
 }
 

@@ -75,23 +75,16 @@ func (a *dropping) Effective(ctx context.Context) (Evidence, error) {
 	})
 }
 
-func (a *dropping) carried() (n uint64) {
-	for _, k := range a.links {
-		n += k.Counters().Bytes
-	}
-	return n
-}
-
 // Recover lets packets pass.
 func (a *dropping) Recover(context.Context) error {
-	a.healed = a.carried()
+	a.healed = bytesCarried(a.links)
 	return a.Cleanup()
 }
 
 // Recovered wants bytes to be carried again.
 func (a *dropping) Recovered(ctx context.Context) (Evidence, error) {
 	return until(ctx, a.e.wait(lookLimit*30), func() (Evidence, bool, error) {
-		n := a.carried() - a.healed
+		n := bytesCarried(a.links) - a.healed
 		return Evidence{What: fmt.Sprintf("%s: %d bytes have been forwarded since", a.name, n)}, n > 0, nil
 	})
 }

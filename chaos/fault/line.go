@@ -239,16 +239,9 @@ func (a *swizzled) Effective(ctx context.Context) (Evidence, error) {
 	})
 }
 
-func (a *swizzled) carried() (n uint64) {
-	for _, k := range a.links {
-		n += k.Counters().Bytes
-	}
-	return n
-}
-
 // Recover unclogs, in another order.
 func (a *swizzled) Recover(ctx context.Context) error {
-	a.before = a.carried()
+	a.before = bytesCarried(a.links)
 	a.rnd.Shuffle(len(a.links), func(i, k int) { a.links[i], a.links[k] = a.links[k], a.links[i] })
 	a.unclogs = a.order()
 	for _, k := range a.links {
@@ -267,7 +260,7 @@ func (a *swizzled) Recovered(ctx context.Context) (Evidence, error) {
 		for _, k := range a.links {
 			waiting += k.Waiting()
 		}
-		n := a.carried() - a.before
+		n := bytesCarried(a.links) - a.before
 		return Evidence{What: fmt.Sprintf("unblocked in the order %s: %d bytes have been forwarded since, and %d are in flight", strings.Join(a.unclogs, ", "), n, waiting)}, n > 0 && waiting == 0, nil
 	})
 }

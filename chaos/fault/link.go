@@ -97,8 +97,8 @@ func refused(links []*netproxy.Link) (bytes, conns uint64) {
 	return bytes, conns
 }
 
-func (a *severed) sum() (n uint64) {
-	for _, k := range a.links {
+func bytesCarried(links []*netproxy.Link) (n uint64) {
+	for _, k := range links {
 		n += k.Counters().Bytes
 	}
 	return n
@@ -125,14 +125,14 @@ func (a *severed) heal() {
 }
 
 func (a *severed) Recover(context.Context) error {
-	a.carried = a.sum()
+	a.carried = bytesCarried(a.links)
 	a.heal()
 	return nil
 }
 
 func (a *severed) Recovered(ctx context.Context) (Evidence, error) {
 	return until(ctx, a.e.wait(15*time.Second), func() (Evidence, bool, error) {
-		n := a.sum() - a.carried
+		n := bytesCarried(a.links) - a.carried
 		return Evidence{What: fmt.Sprintf("%s: %d bytes have been forwarded since", a.what, n)}, n > 0, nil
 	})
 }

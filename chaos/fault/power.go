@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 
 	"github.com/lockstep-tx/lockstep/chaos/proc"
 	"github.com/lockstep-tx/lockstep/chaos/volume"
@@ -77,14 +76,6 @@ type dark struct {
 	lost     int
 }
 
-func (a *dark) names() string {
-	var out []string
-	for _, d := range a.disks {
-		out = append(out, d.Node.Name)
-	}
-	return strings.Join(out, ", ")
-}
-
 // Effective wants a write refused on every volume before its process died, and the processes reaped.
 func (a *dark) Effective(ctx context.Context) (Evidence, error) {
 	return until(ctx, a.e.wait(lookLimit), func() (Evidence, bool, error) {
@@ -94,7 +85,7 @@ func (a *dark) Effective(ctx context.Context) (Evidence, error) {
 				dead++
 			}
 		}
-		return Evidence{fmt.Sprintf("the power of %s is cut: %d of %d volumes answered a write with EIO, then %d of the processes were killed", a.names(), a.refused, len(a.disks), dead),
+		return Evidence{fmt.Sprintf("the power of %s is cut: %d of %d volumes answered a write with EIO, then %d of the processes were killed", diskNames(a.disks), a.refused, len(a.disks), dead),
 			map[string]int64{"eio": int64(a.refused), "reaped": int64(dead)}}, a.refused == len(a.disks) && dead == len(a.disks), nil
 	})
 }
@@ -132,7 +123,7 @@ func (a *dark) Recovered(ctx context.Context) (Evidence, error) {
 				up++
 			}
 		}
-		return Evidence{fmt.Sprintf("mounted again: %d bytes that were synced are there, %d that were not are gone; %d of %s are running", a.kept, a.lost, up, a.names()),
+		return Evidence{fmt.Sprintf("mounted again: %d bytes that were synced are there, %d that were not are gone; %d of %s are running", a.kept, a.lost, up, diskNames(a.disks)),
 				map[string]int64{"kept": int64(a.kept), "lost": int64(a.lost)}},
 			a.kept == volume.Synced*len(a.disks) && a.lost == volume.Unsynced*len(a.disks) && up == len(a.disks), nil
 	})

@@ -97,7 +97,7 @@ func (a *failing) Effective(ctx context.Context) (Evidence, error) {
 				ended++
 			}
 		}
-		return Evidence{fmt.Sprintf("%d syncs of %s failed; %d branch calls failed since, and %d of the processes have exited", syncs, a.names(), failed, ended),
+		return Evidence{fmt.Sprintf("%d syncs of %s failed; %d branch calls failed since, and %d of the processes have exited", syncs, diskNames(a.disks), failed, ended),
 			map[string]int64{"failed_syncs": syncs, "failed": int64(failed), "ended": int64(ended)}}, syncs > 0 && (failed >= 10 || ended > 0), nil
 	})
 }

@@ -62,7 +62,7 @@ func (a *tearing) whole() {
 
 // Recover ends it.
 func (a *tearing) Recover(context.Context) error {
-	a.carried = a.sum()
+	a.carried = bytesCarried(a.links)
 	a.whole()
 	return nil
 }

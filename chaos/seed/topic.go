@@ -2,7 +2,6 @@ package seed
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
@@ -21,29 +20,12 @@ const beat = "beat"
 
 // Topic reads the events that stand in a partition of a region's topic, from its beginning to its end.
 func Topic(ctx context.Context, broker, region string, partition int) ([]Message, error) {
-	topic := "lockstep." + region
-	cl, err := kgo.NewClient(kgo.SeedBrokers(broker), kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: {int32(partition): kgo.NewOffset().AtStart()}}))
-	if err != nil {
-		return nil, err
-	}
-	defer cl.Close()
-	start, end, err := ends(ctx, cl, topic, partition)
-	if err != nil || start == end {
-		return nil, err
-	}
+	all, _, err := records(ctx, broker, "lockstep."+region, partition)
 	var out []Message
-	for next := start; next < end; {
-		f := cl.PollFetches(ctx)
-		if err := errors.Join(f.Err(), ctx.Err()); err != nil {
-			return nil, err
-		}
-		f.EachRecord(func(r *kgo.Record) {
-			if next = r.Offset + 1; string(r.Key) != beat {
-				out = append(out, Message{string(r.Key), r.Timestamp})
-			}
-		})
+	for _, r := range all {
+		out = append(out, Message{string(r.Key), r.Timestamp})
 	}
-	return out, nil
+	return out, err
 }
 
 // ends are a partition's first and last offsets.

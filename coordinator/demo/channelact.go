@@ -1,7 +1,6 @@
 package demo
 
 import (
-	"bytes"
 	"context"
 	"crypto/ed25519"
 	"crypto/x509"
@@ -10,7 +9,6 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -19,6 +17,7 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/deploy/local"
+	"github.com/lockstep-tx/lockstep/deploy/local/web"
 )
 
 const channelMerchant = "teahouse"
@@ -133,25 +132,16 @@ func (g *gateways) call(ctx context.Context, method, url string, request object)
 		return nil, err
 	}
 	for deadline := time.Now().Add(startLimit); ; time.Sleep(retryPause) {
-		r, err := http.NewRequestWithContext(ctx, method, url, bytes.NewReader(body))
-		if err != nil {
-			return nil, err
-		}
 		now := strconv.FormatInt(time.Now().Unix(), 10)
-		signed := strings.Join([]string{channelMerchant, now, method, r.URL.RequestURI(), string(body)}, "\n")
-		r.Header.Set("Lockstep-Merchant", channelMerchant)
-		r.Header.Set("Lockstep-Timestamp", now)
-		r.Header.Set("Lockstep-Signature", base64.StdEncoding.EncodeToString(ed25519.Sign(g.key, []byte(signed))))
-		response, err := (&http.Client{Timeout: startLimit}).Do(r)
-		if err != nil {
-			return nil, err
-		}
-		answer, err := io.ReadAll(response.Body)
-		if err = errors.Join(err, response.Body.Close()); err != nil || response.StatusCode/100 == 2 {
+		path := "/" + strings.SplitN(url, "/", 4)[3]
+		signature := ed25519.Sign(g.key, []byte(strings.Join([]string{channelMerchant, now, method, path, string(body)}, "\n")))
+		header := map[string]string{"Lockstep-Merchant": channelMerchant, "Lockstep-Timestamp": now, "Lockstep-Signature": base64.StdEncoding.EncodeToString(signature)}
+		status, answer, err := web.Request{Method: method, URL: url, Header: header, Body: body, Limit: startLimit}.Send(ctx)
+		if err != nil || status/100 == 2 {
 			return answer, err
 		}
-		if response.StatusCode != http.StatusServiceUnavailable || time.Now().After(deadline) {
-			return nil, fmt.Errorf("%s %s: %s: %s", method, r.URL.Path, response.Status, answer)
+		if status != http.StatusServiceUnavailable || time.Now().After(deadline) {
+			return nil, fmt.Errorf("%s %s: %d: %s", method, path, status, answer)
 		}
 	}
 }

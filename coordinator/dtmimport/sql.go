@@ -12,6 +12,8 @@ import (
 
 	"github.com/go-sql-driver/mysql"
 	_ "github.com/jackc/pgx/v5/stdlib" // the driver named pgx
+
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 // sqlStore is DTM's store on PostgreSQL or MariaDB/MySQL.
@@ -170,15 +172,9 @@ func (s *sqlStore) open(ctx context.Context) (_ []found, err error) {
 
 // each calls f for every row of a query.
 func each(ctx context.Context, tx *sql.Tx, query string, f func(scan func(...any) error) error) error {
-	rows, err := tx.QueryContext(ctx, query)
+	err := sqlrows.Each(ctx, tx, query, nil, func(rows *sql.Rows) error { return f(rows.Scan) })
 	if err != nil {
 		return fmt.Errorf("read DTM's tables: %w", err)
 	}
-	defer rows.Close()
-	for rows.Next() {
-		if err := f(rows.Scan); err != nil {
-			return fmt.Errorf("read DTM's tables: %w", err)
-		}
-	}
-	return rows.Err()
+	return nil
 }

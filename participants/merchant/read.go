@@ -129,17 +129,9 @@ func (m *Merchants) NotPostedBy(ctx context.Context, db *sql.DB, branch, first, 
 }
 
 func (m *Merchants) gids(ctx context.Context, db *sql.DB, stmt string, args ...any) (out []string, err error) {
-	rows, err := db.QueryContext(ctx, m.d.Q(stmt), args...)
+	out, err = sqlrows.Column[string](ctx, db, m.d.Q(stmt), args...)
 	if err != nil {
 		return nil, fmt.Errorf("read bookings about a day: %w", err)
 	}
-	defer rows.Close()
-	for rows.Next() {
-		var gid string
-		if err := rows.Scan(&gid); err != nil {
-			return nil, fmt.Errorf("read bookings about a day: %w", err)
-		}
-		out = append(out, gid)
-	}
-	return out, rows.Err()
+	return out, nil
 }

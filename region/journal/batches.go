@@ -8,6 +8,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/region/sqlconn"
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 // Batch counters are stored in lockstep_offset under origin -10, which is no region. The part column holds the writer's id.
@@ -44,19 +45,11 @@ func (j *database) AppendBatch(ctx context.Context, rows []engine.Row, writer, a
 
 // Batches returns the counter of each writer.
 func (j *database) Batches(ctx context.Context) (map[int64]int64, error) {
-	rows, err := j.read.QueryContext(ctx, "SELECT part, next_offset FROM lockstep_offset WHERE origin = -10")
+	counters, err := sqlrows.Map[int64, int64](ctx, j.read, "SELECT part, next_offset FROM lockstep_offset WHERE origin = -10")
 	if err != nil {
 		return nil, fmt.Errorf("read the batch counters of the journal at %s: %w", j.where, err)
 	}
-	counters := map[int64]int64{}
-	for rows.Next() {
-		var writer, number int64
-		if err := rows.Scan(&writer, &number); err != nil {
-			return nil, errors.Join(err, rows.Close())
-		}
-		counters[writer] = number
-	}
-	return counters, errors.Join(rows.Err(), rows.Close())
+	return counters, nil
 }
 
 // ReadBatches is Batches without Open's migrations.

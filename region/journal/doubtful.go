@@ -3,10 +3,10 @@ package journal
 import (
 	"context"
 	"database/sql"
-	"errors"
 	"fmt"
 
 	"github.com/lockstep-tx/lockstep/region/sqlconn"
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 // doubtfulPositions returns the chains, by origin and slot, whose position in a table is past a cut and is not that of a
@@ -22,18 +22,11 @@ func doubtfulPositions(ctx context.Context, tx *sql.Tx, table string, hashed boo
 		}
 		return " AND (SELECT 1 FROM lockstep_journal j WHERE " + match + " LIMIT 1) IS NULL"
 	}
-	rows, err := tx.QueryContext(sqlconn.Joined(ctx), "SELECT c.origin, c.slot FROM (SELECT origin, slot, min(seq) AS seq FROM lockstep_cut GROUP BY origin, slot) c JOIN "+table+
-		" p ON p.origin = c.origin AND p.slot = c.slot WHERE p.seq > c.seq"+missing("finish")+missing("decision"))
+	chains, err = sqlrows.Collect(sqlconn.Joined(ctx), tx, "SELECT c.origin, c.slot FROM (SELECT origin, slot, min(seq) AS seq FROM lockstep_cut GROUP BY origin, slot) c JOIN "+table+
+		" p ON p.origin = c.origin AND p.slot = c.slot WHERE p.seq > c.seq"+missing("finish")+missing("decision"), nil,
+		func(rows *sql.Rows, chain *[2]int) error { return rows.Scan(&chain[0], &chain[1]) })
 	if err != nil {
 		return nil, fmt.Errorf("compare %s with the cuts: %w", table, err)
 	}
-	defer func() { err = errors.Join(err, rows.Close()) }()
-	for rows.Next() {
-		var chain [2]int
-		if err := rows.Scan(&chain[0], &chain[1]); err != nil {
-			return nil, fmt.Errorf("read a position in %s: %w", table, err)
-		}
-		chains = append(chains, chain)
-	}
-	return chains, rows.Err()
+	return chains, nil
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 const (
@@ -64,17 +65,6 @@ func (j *database) gidPages(ctx context.Context, where func(gidPosition) (string
 func (j *database) gidPage(ctx context.Context, clause string, args []any, last *gidPosition) ([]txn.Gid, error) {
 	ctx, cancel := context.WithTimeout(ctx, gidPageTimeout)
 	defer cancel()
-	rows, err := j.read.QueryContext(ctx, j.d.bind(fmt.Sprintf("SELECT decision_seq, id, gid FROM lockstep_journal WHERE %s LIMIT %d", clause, gidsPerPage)), args...)
-	if err != nil {
-		return nil, err
-	}
-	var gids []txn.Gid
-	for rows.Next() {
-		var gid string
-		if err := rows.Scan(&last.seq, &last.id, &gid); err != nil {
-			return nil, errors.Join(err, rows.Close())
-		}
-		gids = append(gids, txn.Gid(gid))
-	}
-	return gids, errors.Join(rows.Err(), rows.Close())
+	return sqlrows.Collect(ctx, j.read, j.d.bind(fmt.Sprintf("SELECT decision_seq, id, gid FROM lockstep_journal WHERE %s LIMIT %d", clause, gidsPerPage)), args,
+		func(rows *sql.Rows, gid *txn.Gid) error { return rows.Scan(&last.seq, &last.id, (*string)(gid)) })
 }

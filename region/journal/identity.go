@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/region/format"
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 // The identity is stored in lockstep_offset under an origin that no region has. It needs no DDL, and older releases ignore it.
@@ -66,21 +67,11 @@ func (j *database) completeParts(ctx context.Context) (map[int]int64, error) {
 }
 
 func (j *database) identityParts(ctx context.Context, q querierRows, table string) (_ map[int]int64, err error) {
-	rows, err := q.QueryContext(ctx, j.d.bind("SELECT part, next_offset FROM "+table+" WHERE origin = ?"), identityOrigin)
+	parts, err := sqlrows.Map[int, int64](ctx, q, j.d.bind("SELECT part, next_offset FROM "+table+" WHERE origin = ?"), identityOrigin)
 	if err != nil {
 		return nil, fmt.Errorf("read the identity of the journal at %s: %w", j.where, err)
 	}
-	defer func() { err = errors.Join(err, rows.Close()) }()
-	parts := map[int]int64{}
-	for rows.Next() {
-		var part int
-		var value int64
-		if err := rows.Scan(&part, &value); err != nil {
-			return nil, err
-		}
-		parts[part] = value
-	}
-	return parts, cmp.Or(rows.Err(), j.checkPosition(parts))
+	return parts, j.checkPosition(parts)
 }
 
 func (j *database) identityFormat() format.Format {

@@ -171,21 +171,11 @@ func (j *database) noteAnd(ctx context.Context, table, key, update string, rows 
 
 // Offsets gives where to go on reading in the partitions of an origin's Kafka.
 func (j *database) Offsets(ctx context.Context, origin int) (map[int]int64, error) {
-	rows, err := j.read.QueryContext(ctx, j.d.bind("SELECT part, next_offset FROM lockstep_offset WHERE origin = ?"), origin)
+	out, err := sqlrows.Map[int, int64](ctx, j.read, j.d.bind("SELECT part, next_offset FROM lockstep_offset WHERE origin = ?"), origin)
 	if err != nil {
 		return nil, fmt.Errorf("read the offsets in the journal at %s: %w", j.where, err)
 	}
-	defer rows.Close()
-	out := map[int]int64{}
-	for rows.Next() {
-		var part int
-		var next int64
-		if err := rows.Scan(&part, &next); err != nil {
-			return nil, fmt.Errorf("read the offsets in the journal at %s: %w", j.where, err)
-		}
-		out[part] = next
-	}
-	return out, rows.Err()
+	return out, nil
 }
 
 // Unread finds the slots of which the own chain goes on after what is noted as published: work of other processes of the
@@ -204,23 +194,14 @@ func (j *database) UnreadIn(ctx context.Context, origin, partitions int, wanted 
 		args = append(args, partition)
 	}
 	// PostgreSQL may answer EXISTS by hashing the whole journal. A scalar subquery probes the index.
-	rows, err := j.read.QueryContext(ctx, j.d.bind(`SELECT p.slot FROM lockstep_published p WHERE p.origin = ? AND p.slot % ? IN (?`+strings.Repeat(", ?", len(wanted)-1)+`) AND (
+	out, err := sqlrows.Column[int](ctx, j.read, j.d.bind(`SELECT p.slot FROM lockstep_published p WHERE p.origin = ? AND p.slot % ? IN (?`+strings.Repeat(", ?", len(wanted)-1)+`) AND (
 		(SELECT 1 FROM lockstep_journal d WHERE d.slot = p.slot AND d.decision_seq = p.seq + 1 AND d.decision_epoch % 100 = p.origin LIMIT 1) = 1
 		OR (SELECT 1 FROM lockstep_journal f WHERE f.slot = p.slot AND f.finish_seq = p.seq + 1 AND f.finish_epoch % 100 = p.origin LIMIT 1) = 1
 		OR (SELECT 1 FROM lockstep_event e WHERE e.origin = p.origin AND e.slot = p.slot AND e.seq = p.seq + 1 LIMIT 1) = 1)`), args...)
 	if err != nil {
 		return nil, fmt.Errorf("look for unpublished events in the journal at %s: %w", j.where, err)
 	}
-	defer rows.Close()
-	var out []int
-	for rows.Next() {
-		var n int
-		if err := rows.Scan(&n); err != nil {
-			return nil, fmt.Errorf("look for unpublished events in the journal at %s: %w", j.where, err)
-		}
-		out = append(out, n)
-	}
-	return out, rows.Err()
+	return out, nil
 }
 
 // Unstop lets the chain of (origin, slot) go on after what stopped it was repaired. Nothing of it is skipped: the next

@@ -12,6 +12,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 // Left is a transaction that is not finished as far as a journal knows. Record is record.Tx.Encode's: what a store keeps.
@@ -54,20 +55,11 @@ func (j *database) DecidedBefore(ctx context.Context, slots []int, before int64)
 		for i, n := range part {
 			args[i] = n
 		}
-		rows, err := j.read.QueryContext(ctx, j.d.bind("SELECT gid FROM lockstep_journal WHERE slot IN (?"+strings.Repeat(", ?", len(part)-1)+") AND finish_seq IS NULL AND decided_at < ?"), append(args, before)...)
+		gids, err := sqlrows.Column[txn.Gid](ctx, j.read, j.d.bind("SELECT gid FROM lockstep_journal WHERE slot IN (?"+strings.Repeat(", ?", len(part)-1)+") AND finish_seq IS NULL AND decided_at < ?"), append(args, before)...)
 		if err != nil {
 			return nil, fmt.Errorf("read what is decided and not finished in the journal at %s: %w", j.where, err)
 		}
-		for rows.Next() {
-			var gid []byte
-			if err = rows.Scan(&gid); err != nil {
-				break
-			}
-			out = append(out, txn.Gid(gid))
-		}
-		if err := errors.Join(err, rows.Err(), rows.Close()); err != nil {
-			return nil, fmt.Errorf("read what is decided and not finished in the journal at %s: %w", j.where, err)
-		}
+		out = append(out, gids...)
 	}
 	return out, nil
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/lockstep-tx/lockstep/chaos/proc"
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/sqldb"
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 // Tables are one region's tables.
@@ -83,12 +84,8 @@ func (t Tables) snapshot(ctx context.Context, read func(*sql.Tx) error) error {
 
 func (t Tables) each(ctx context.Context, tx *sql.Tx, query string, scan func(*sql.Rows) error) error {
 	query = t.names.Replace(query)
-	rows, err := tx.QueryContext(ctx, query)
-	if err != nil {
+	if err := sqlrows.Each(ctx, tx, query, nil, scan); err != nil {
 		return fmt.Errorf("%s: %w", query, err)
 	}
-	for err == nil && rows.Next() {
-		err = scan(rows)
-	}
-	return errors.Join(err, rows.Err(), rows.Close())
+	return nil
 }

@@ -3,17 +3,16 @@
 package fill
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
 	"fmt"
-	"io"
 	"net/http"
 	"net/url"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/lockstep-tx/lockstep/deploy/local/web"
 )
 
 // Wire speaks to one coordinator. Set the fields before the first call.
@@ -114,16 +113,7 @@ func (w *Wire) each(ctx context.Context, n int, f func(i int) error) error {
 }
 
 func (w *Wire) post(ctx context.Context, op string, body any) error {
-	b, err := json.Marshal(body)
-	if err != nil {
-		return err
-	}
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, w.Base+"/"+op, bytes.NewReader(b))
-	if err != nil {
-		return err
-	}
-	req.Header.Set("Content-Type", "application/json")
-	answer, err := w.do(req)
+	answer, err := web.Request{Client: &w.client, Method: http.MethodPost, URL: w.Base + "/" + op, JSON: body}.Read(ctx)
 	if err == nil && strings.Contains(string(answer), "FAILURE") {
 		err = fmt.Errorf("%s: %.200s", op, answer)
 	}
@@ -131,26 +121,5 @@ func (w *Wire) post(ctx context.Context, op string, body any) error {
 }
 
 func (w *Wire) get(ctx context.Context, path string, into any) error {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, w.Base+path, nil)
-	if err != nil {
-		return err
-	}
-	answer, err := w.do(req)
-	if err != nil {
-		return err
-	}
-	return json.Unmarshal(answer, into)
-}
-
-func (w *Wire) do(req *http.Request) ([]byte, error) {
-	resp, err := w.client.Do(req)
-	if err != nil {
-		return nil, err
-	}
-	defer resp.Body.Close()
-	answer, err := io.ReadAll(resp.Body)
-	if err == nil && resp.StatusCode != http.StatusOK {
-		err = fmt.Errorf("%s: %s: %.200s", req.URL.Path, resp.Status, answer)
-	}
-	return answer, err
+	return web.Request{Client: &w.client, URL: w.Base + path}.Decode(ctx, into)
 }

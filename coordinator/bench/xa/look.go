@@ -3,15 +3,16 @@ package xa
 import (
 	"context"
 	"database/sql"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/clock"
+	"github.com/lockstep-tx/lockstep/deploy/local/web"
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 // every is how often the servers are looked at while payments run; a time that is measured so is right to about as much.
@@ -132,22 +133,9 @@ func (b *Bed) left(ctx context.Context, p Protocol, limit time.Duration) (int, e
 
 // column reads the last of so many columns.
 func column(ctx context.Context, db *sql.DB, query string, columns int) (all []string, err error) {
-	rows, err := db.QueryContext(ctx, query)
-	if err != nil {
-		return nil, err
-	}
-	defer rows.Close()
-	for rows.Next() {
-		into := make([]any, columns)
-		for i := range into {
-			into[i] = new(string)
-		}
-		if err := rows.Scan(into...); err != nil {
-			return nil, err
-		}
-		all = append(all, *into[columns-1].(*string))
-	}
-	return all, rows.Err()
+	return sqlrows.Collect(ctx, db, query, nil, func(rows *sql.Rows, last *string) error {
+		return rows.Scan(append(slices.Repeat([]any{new(string)}, columns-1), last)...)
+	})
 }
 
 // Locked counts the accounts whose rows somebody has locked.
@@ -158,18 +146,11 @@ func (b *Bed) Locked(ctx context.Context) (int, error) {
 		if err != nil {
 			return 0, err
 		}
-		free := 0
-		rows, err := tx.QueryContext(ctx, `SELECT id FROM account FOR UPDATE SKIP LOCKED`)
-		if err == nil {
-			for rows.Next() {
-				free++
-			}
-			err = errors.Join(rows.Err(), rows.Close())
-		}
+		free, err := sqlrows.Column[any](ctx, tx, `SELECT id FROM account FOR UPDATE SKIP LOCKED`)
 		if err := errors.Join(err, tx.Rollback()); err != nil {
 			return 0, err
 		}
-		locked += s.n - free
+		locked += s.n - len(free)
 	}
 	return locked, nil
 }
@@ -213,28 +194,13 @@ func (b *Bed) finish(ctx context.Context, coordinator string) error {
 }
 
 func (b *Bed) status(ctx context.Context, coordinator, gid string) (string, error) {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, coordinator+"/query?gid="+url.QueryEscape(gid), nil)
-	if err != nil {
-		return "", err
-	}
-	resp, err := http.DefaultClient.Do(req)
-	if err != nil {
-		return "", err
-	}
-	defer resp.Body.Close()
 	var got struct {
 		Transaction struct {
 			Status string `json:"status"`
 		} `json:"transaction"`
 	}
-	return got.Transaction.Status, errors.Join(json.NewDecoder(resp.Body).Decode(&got), statusOf(resp))
-}
-
-func statusOf(resp *http.Response) error {
-	if resp.StatusCode != http.StatusOK {
-		return fmt.Errorf("the coordinator answers %s", resp.Status)
-	}
-	return nil
+	err := web.Request{URL: coordinator + "/query?gid=" + url.QueryEscape(gid)}.Decode(ctx, &got)
+	return got.Transaction.Status, err
 }
 
 // end ends one prepared transaction. PostgreSQL takes that only in its own database.

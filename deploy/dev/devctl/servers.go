@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"net/http"
 	"net/url"
 	"os"
 	"os/exec"
@@ -21,6 +20,8 @@ import (
 	_ "github.com/go-sql-driver/mysql"
 	_ "github.com/jackc/pgx/v5/stdlib"
 	"golang.org/x/sync/errgroup"
+
+	"github.com/lockstep-tx/lockstep/deploy/local/web"
 )
 
 type kind string
@@ -142,19 +143,7 @@ func pingRedis(ctx context.Context, addr, password string) error {
 
 // pingEtcd asks for health, which makes the member read through raft: it needs a leader and a quorum.
 func pingEtcd(ctx context.Context, addr string) error {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+addr+"/health", nil)
-	if err != nil {
-		return err
-	}
-	resp, err := http.DefaultClient.Do(req)
-	if err != nil {
-		return err
-	}
-	defer resp.Body.Close()
-	if resp.StatusCode != http.StatusOK {
-		return fmt.Errorf("etcd health: %s", resp.Status)
-	}
-	return nil
+	return web.Request{URL: "http://" + addr + "/health"}.Decode(ctx, nil)
 }
 
 // bring makes one server ready: initialises its data once, starts it, waits for it.

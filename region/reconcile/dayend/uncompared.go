@@ -5,6 +5,8 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 // This file tells of payments that stand in nobody's comparison: they name a channel that nobody compares, or none at all, misspelt.
@@ -31,19 +33,11 @@ func (b *Book) uncompared(ctx context.Context, at of, r *Run, ours Ours) (out []
 
 // channels are those whose days are compared, this one or an earlier one, and at's own.
 func (b *Book) channels(ctx context.Context, at of) (out []string, err error) {
-	rows, err := b.DB.QueryContext(ctx, b.Dialect.Q("SELECT DISTINCT channel FROM recon_run WHERE kind = ? AND day <= ? AND channel <> ?"), string(at.kind), at.day, at.channel)
+	out, err = sqlrows.Column[string](ctx, b.DB, b.Dialect.Q("SELECT DISTINCT channel FROM recon_run WHERE kind = ? AND day <= ? AND channel <> ?"), string(at.kind), at.day, at.channel)
 	if err != nil {
 		return nil, err
 	}
-	defer rows.Close()
-	for rows.Next() {
-		var channel string
-		if err := rows.Scan(&channel); err != nil {
-			return nil, err
-		}
-		out = append(out, channel)
-	}
-	return append(out, at.channel), rows.Err()
+	return append(out, at.channel), nil
 }
 
 // awaiting are the findings that a run ends: they miss its channel, and all of their time is in its days, from the first that was compared on.

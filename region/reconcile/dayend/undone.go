@@ -2,8 +2,10 @@ package dayend
 
 import (
 	"context"
+	"database/sql"
 
 	"github.com/lockstep-tx/lockstep/region/reconcile/channelfile"
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 // This file explains in the sums what the business reconciliation reverses: the payment is in ours of the day on which it was long, the
@@ -49,18 +51,7 @@ func (b *Book) undone(ctx context.Context, at of, before string, r *Run) (out []
 			out = append(out, straddler{o.Key, o.Currency, o.Amount, 1})
 		}
 	}
-	rows, err := b.DB.QueryContext(ctx, b.Dialect.Q("SELECT pool_key, currency, -amount, 1 FROM recon_pool WHERE channel = ? AND kind = ? AND left_day = ? AND at_ms >= ? AND at_ms < ?"),
-		at.channel, business, undone, r.FromMS, r.ToMS)
-	if err != nil {
-		return nil, err
-	}
-	defer rows.Close()
-	for rows.Next() {
-		var x straddler
-		if err := rows.Scan(&x.key, &x.currency, &x.amount, &x.times); err != nil {
-			return nil, err
-		}
-		out = append(out, x)
-	}
-	return out, rows.Err()
+	pooled, err := sqlrows.Collect(ctx, b.DB, b.Dialect.Q("SELECT pool_key, currency, -amount, 1 FROM recon_pool WHERE channel = ? AND kind = ? AND left_day = ? AND at_ms >= ? AND at_ms < ?"), []any{at.channel, business, undone, r.FromMS, r.ToMS},
+		func(rows *sql.Rows, x *straddler) error { return rows.Scan(&x.key, &x.currency, &x.amount, &x.times) })
+	return append(out, pooled...), err
 }

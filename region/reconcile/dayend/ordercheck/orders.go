@@ -12,6 +12,7 @@ import (
 	"github.com/lockstep-tx/lockstep/participants/sqldb"
 	"github.com/lockstep-tx/lockstep/region/reconcile/channelfile"
 	"github.com/lockstep-tx/lockstep/region/reconcile/dayend"
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 // orders is a read-only dayend.Ours. It keeps its copy of the orders in a temporary database, so memory does not grow with them.
@@ -84,21 +85,13 @@ func (o *orders) labelOf(ctx context.Context, key string) (label string, err err
 }
 
 func (o *orders) query(ctx context.Context, each func(*dayend.Row) error, where string, args ...any) (err error) {
-	rows, err := o.db.QueryContext(ctx, "SELECT id, amount, currency, state, at_ms FROM own_order WHERE "+where, args...)
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, rows.Err(), rows.Close()) }()
-	for rows.Next() {
+	return sqlrows.Each(ctx, o.db, "SELECT id, amount, currency, state, at_ms FROM own_order WHERE "+where, args, func(rows *sql.Rows) error {
 		var r dayend.Row
 		if err := rows.Scan(&r.Key, &r.Amount, &r.Currency, &r.State, &r.AtMS); err != nil {
 			return err
 		}
-		if err := each(&r); err != nil {
-			return err
-		}
-	}
-	return nil
+		return each(&r)
+	})
 }
 
 func (o *orders) Each(ctx context.Context, from, to int64, each func(*dayend.Row) error) error {
