@@ -43,7 +43,7 @@ func startKubernetes(t *testing.T) func(stdin string, args ...string) (string, e
 	start(t, filepath.Join(testtools.Conda(t, "kubernetes-server=1.34.3"), "kube-apiserver"), "--etcd-servers=http://"+startEtcd(t),
 		"--bind-address="+host, "--advertise-address="+host, "--secure-port="+port, "--endpoint-reconciler-type=none", "--authorization-mode=RBAC",
 		"--tls-cert-file="+dir+"/tls.crt", "--tls-private-key-file="+dir+"/tls.key", "--token-auth-file="+write(t, dir+"/tokens", token+",admin,1,system:masters"),
-		"--service-account-issuer=https://localhost", "--service-account-key-file="+dir+"/tls.key", "--service-account-signing-key-file="+dir+"/tls.key")
+		"--service-account-issuer=https://localhost", "--service-account-key-file="+dir+"/tls.crt", "--service-account-signing-key-file="+dir+"/tls.key")
 	path := filepath.Join(testtools.Conda(t, "kubernetes-client=1.34.3"), "kubectl")
 	kubectl := func(stdin string, args ...string) (string, error) {
 		cmd := exec.CommandContext(t.Context(), path, append([]string{"--kubeconfig=/dev/null", "--cache-dir=" + dir, "--server=https://" + address,
