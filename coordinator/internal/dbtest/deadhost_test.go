@@ -26,12 +26,14 @@ import (
 const resumeWithin = 30 * time.Second
 
 // withoutCommit reports whether a client has sent a commit, and returns the statements before it.
-// In a PostgreSQL pipeline, the commit is a prepared statement that pgx names by its digest.
+// In a PostgreSQL pipeline, the commit is a prepared statement that pgx names by its digest, or behind PgBouncer an unnamed one.
 func withoutCommit(sent []byte) (before []byte, commits bool) {
-	const bindHeader, syncMessage = 5, "S\x00\x00\x00\x04"
+	const messageHeader, syncMessage = 5, "S\x00\x00\x00\x04"
 	digest := sha256.Sum256([]byte("commit"))
-	if at := bytes.Index(sent, fmt.Appendf(nil, "\x00stmtcache_%x", digest[:24])); at >= bindHeader {
-		return slices.Concat(sent[:at-bindHeader], []byte(syncMessage)), true
+	for _, message := range [][]byte{fmt.Appendf(nil, "\x00stmtcache_%x", digest[:24]), []byte("\x00commit\x00\x00\x00B")} {
+		if at := bytes.Index(sent, message); at >= messageHeader {
+			return slices.Concat(sent[:at-messageHeader], []byte(syncMessage)), true
+		}
 	}
 	return nil, len(sent) < 20 && bytes.Contains(bytes.ToLower(sent), []byte("commit"))
 }
