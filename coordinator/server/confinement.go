@@ -16,7 +16,7 @@ import (
 
 // openConfinement must precede the first request to a participant, and the first write to the arbiter.
 func (s *Server) openConfinement(ctx context.Context) (err error) {
-	s.confined = &confinement.Member{Etcd: s.etcd, Store: arbiter.New(s.etcd, s.log), Log: s.log}
+	s.confined = &confinement.Member{Etcd: s.etcd, Store: arbiter.New(s.etcd, s.log), Log: s.log, IsSingleRegion: s.regions == nil}
 	s.gate = &confinement.Gate{
 		State: func(context.Context) (*confinement.State, error) { return s.confined.State(), nil },
 	}

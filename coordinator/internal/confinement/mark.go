@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/lockstep-tx/lockstep/coordinator/clock"
@@ -101,9 +102,12 @@ type Member struct {
 	Log   *slog.Logger
 	// Deployment is the ID in the arbiter, or "" without one.
 	Deployment string
+	// IsSingleRegion means that Store is in Etcd.
+	IsSingleRegion bool
 
-	mark  *Mark
-	state atomic.Pointer[State]
+	hasNoState bool
+	mark       *Mark
+	state      atomic.Pointer[State]
 }
 
 // State returns nil unless this coordinator is confined.
@@ -123,6 +127,9 @@ func (m *Member) enter(ctx context.Context, hasServed bool) (err error) {
 		return fmt.Errorf("read %s: %w", markKey, err)
 	}
 	state, err := Read(ctx, m.Store)
+	if m.IsSingleRegion && errors.Is(err, rpctypes.ErrPermissionDenied) {
+		return m.enterWithoutState(err)
+	}
 	if err != nil || m.mark == nil && state == nil {
 		return err
 	}
@@ -153,6 +160,16 @@ func (m *Member) enter(ctx context.Context, hasServed bool) (err error) {
 	return m.mark.Write(ctx, m.Etcd)
 }
 
+// enterWithoutState is for an etcd role that has only the region's own prefix. A single region gets a State only through its mark,
+// which stays until the State is gone. So the mark alone decides.
+func (m *Member) enterWithoutState(denied error) error {
+	if m.mark != nil && (!m.mark.InPlace || m.mark.HasEntered) {
+		return fmt.Errorf("%w; a restored copy also needs readwrite access to /lockstep-arbiter/ under its etcd prefix", denied)
+	}
+	m.hasNoState = true
+	return nil
+}
+
 // join adds this region's token to the state, and puts that in force.
 func (m *Member) join(ctx context.Context, state *State) error {
 	if !slices.Contains(state.Tokens, m.mark.Token) {
@@ -170,7 +187,7 @@ const followEvery = 2 * time.Second
 
 // Run follows the state until ctx ends. The coordinator's stores must have been admitted.
 func (m *Member) Run(ctx context.Context) {
-	for {
+	for !m.hasNoState {
 		if err := m.follow(ctx); err != nil { // Status reports an etcd or an arbiter that does not answer.
 			m.Log.Debug("could not check whether the deployment is confined", "err", err)
 		}
