@@ -4,6 +4,8 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"os"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strconv"
@@ -61,7 +63,7 @@ func (w *world) look(ctx context.Context) error {
 			return ctx.Err()
 		}
 		w.o.Say("drift run: %v: %s", err, said) // a region that is cut off; it is looked at again
-		return nil
+		return os.WriteFile(filepath.Join(w.dir, "last-failed-scan.log"), []byte(said), 0o600)
 	}
 	now := time.Now()
 	m := summaryLine.FindStringSubmatch(said)

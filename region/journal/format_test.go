@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/coordinator/record/recordpb"
 	"github.com/lockstep-tx/lockstep/region/format"
@@ -22,6 +23,8 @@ func TestRowOfNewerFormatIsNeitherSkippedNorRepaired(t *testing.T) {
 		}
 		newer := row
 		newer.Closed = slices.Concat(row.Closed, marker)
+		newer.Decision = record.Head{}.Next(row.Slot, row.DecisionEpoch, record.KindDecision, row.Gid, newer.Closed)
+		newer.Finish = newer.Decision.Next(row.Slot, row.FinishEpoch, record.KindFinish, row.Gid, newer.Progress)
 		mustAppend(t, j, newer)
 		errs := map[string]error{}
 		_, errs["Sound"] = j.Sound(t.Context(), &newer)
@@ -34,6 +37,48 @@ func TestRowOfNewerFormatIsNeitherSkippedNorRepaired(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestDamageThatLooksLikeANewerFormatOrAnotherKeyIsRepaired(t *testing.T) {
+	onEach(t, func(t *testing.T, url string) {
+		j, row := open(t, url), payments("p", 1)[0]
+		mustAppend(t, j, row)
+		misleading := 0
+		for column, intact := range map[string][]byte{"closed": row.Closed, "progress": row.Progress} {
+			for at := range intact {
+				for flip := 1; flip < 256; flip++ {
+					damaged, body := row, slices.Clone(intact)
+					body[at] ^= byte(flip)
+					if column == "closed" {
+						damaged.Closed = body
+					} else {
+						damaged.Progress = body
+					}
+					if _, err := (&stored{row: damaged, body: 1}).tx(); format.MustKeep(err) {
+						misleading++
+						wantRepair(t, j, &damaged, &row)
+						break
+					}
+				}
+			}
+		}
+		if misleading == 0 {
+			t.Error("no damage looked like a newer format")
+		}
+	})
+}
+
+func wantRepair(t *testing.T, j *Journal, damaged, intact *engine.Row) {
+	t.Helper()
+	db, reported := j.all[0], 0
+	_, updateErr := db.write.ExecContext(t.Context(), db.d.bind("UPDATE lockstep_journal SET closed = ?, progress = ?"), damaged.Closed, damaged.Progress)
+	isSound, soundErr := j.Sound(t.Context(), damaged)
+	_, _, scanErr := j.ScanFinished(t.Context(), 0, math.MaxInt64, 10, func(*record.Tx, int) {}, func(*engine.Row, error) { reported++ })
+	_, restoreErr := j.Restore(t.Context(), intact)
+	_, getErr := j.Get(t.Context(), intact.Gid)
+	if err := errors.Join(updateErr, soundErr, scanErr, restoreErr, getErr); err != nil || isSound || reported != 1 {
+		t.Fatalf("sound: %v, reported %d times: %v", isSound, reported, err)
+	}
 }
 
 func TestNegativeSchemaVersionIsRefused(t *testing.T) {

@@ -41,7 +41,7 @@ func (j *database) sound(ctx context.Context, rows []*engine.Row) ([]*engine.Row
 	c := continuing{j: j, given: map[position]record.Head{}, here: map[position]*record.Head{}}
 	forked := map[position]bool{}
 	for _, r := range rows {
-		if err := checkRowFormat(r); err != nil {
+		if err := j.checkRowFormat(ctx, r); err != nil {
 			return nil, err
 		}
 		for _, e := range eventsOfRow(r) {
@@ -71,11 +71,24 @@ func (j *database) sound(ctx context.Context, rows []*engine.Row) ([]*engine.Row
 }
 
 // checkRowFormat keeps a row of a newer format from being treated as damaged and overwritten.
-func checkRowFormat(r *engine.Row) error {
-	if _, err := (&stored{row: *r, body: 1}).tx(); format.MustKeep(err) {
-		return err
+// One damaged byte can also look like a newer format or an unknown key. The chain hashes the stored bytes in every format,
+// so a row that does not continue a known event is damaged. Without that proof, the row is kept.
+func (j *database) checkRowFormat(ctx context.Context, r *engine.Row) error {
+	_, unreadable := (&stored{row: *r, body: 1}).tx()
+	if !format.MustKeep(unreadable) {
+		return nil
 	}
-	return nil
+	chain := continuing{j: j, here: map[position]*record.Head{}}
+	for _, e := range eventsOfRow(r) {
+		previous, err := chain.before(ctx, &e)
+		if err != nil {
+			return err
+		}
+		if isDamaged := previous != nil && !e.Follows(*previous); isDamaged {
+			return nil
+		}
+	}
+	return unreadable
 }
 
 // saysItsBodies says whether a row has events, and its columns are what their bodies say: the chain hashes the bodies alone.
@@ -165,7 +178,7 @@ func (j *database) Restore(ctx context.Context, rows ...*engine.Row) (refused []
 			return nil, err
 		}
 		if is != nil {
-			if err := checkRowFormat(is); err != nil {
+			if err := j.checkRowFormat(ctx, is); err != nil {
 				return nil, err
 			}
 		}

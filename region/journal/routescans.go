@@ -116,8 +116,27 @@ func (j *Journal) finishTimes(ctx context.Context, from, to int64, direction str
 }
 
 // ScanFinished is FinishedBetween, and also calls unreadable for each row that cannot be decoded.
-// Callers continue at the time last, so the databases' rows are merged in order.
+// An intact row of a newer format, or without its key, is an error.
 func (j *Journal) ScanFinished(ctx context.Context, from, to int64, limit int, each func(tx *record.Tx, n int), unreadable func(*engine.Row, error)) (read int, last int64, err error) {
+	var rows []engine.Row
+	var causes []error
+	read, last, err = j.mergeFinished(ctx, from, to, limit, each, func(row *engine.Row, cause error) {
+		rows, causes = append(rows, *row), append(causes, cause)
+	})
+	// Sound fails for an intact row. It needs a connection, so it follows the scan.
+	for i := 0; i < len(rows) && err == nil; i++ {
+		if format.MustKeep(causes[i]) {
+			_, err = j.Sound(ctx, &rows[i])
+		}
+		if err == nil {
+			unreadable(&rows[i], causes[i])
+		}
+	}
+	return read, last, err
+}
+
+// mergeFinished merges the databases' rows in order, because callers continue at the time last.
+func (j *Journal) mergeFinished(ctx context.Context, from, to int64, limit int, each func(tx *record.Tx, n int), unreadable func(*engine.Row, error)) (read int, last int64, err error) {
 	var scans []*finishScan
 	for _, db := range j.covered {
 		scan := &finishScan{}
@@ -136,7 +155,7 @@ func (j *Journal) ScanFinished(ctx context.Context, from, to int64, limit int, e
 		last = oldest.head.row.FinishedAt
 		if tx, err := oldest.head.tx(); err == nil {
 			each(oldest.settled.apply(tx), slotOfGid(tx.State.Gid))
-		} else if format.MustKeep(err) {
+		} else if isSummary := oldest.head.body == 0; isSummary && format.MustKeep(err) { // No chain covers a summary.
 			return read, last, err
 		} else {
 			unreadable(&oldest.head.row, err)

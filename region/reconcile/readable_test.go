@@ -6,6 +6,9 @@ import (
 	"slices"
 	"testing"
 
+	"google.golang.org/protobuf/proto"
+
+	"github.com/lockstep-tx/lockstep/coordinator/record/recordpb"
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/drifttest"
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/messages"
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/remote"
@@ -30,5 +33,20 @@ func TestPostingsAreLookedUpInTheStoreOnlyWithoutAFinishedRecord(t *testing.T) {
 	}
 	if want := []string{corrupt, "open", "unknown"}; !slices.Equal(asked, want) {
 		t.Errorf("the store was asked for %q, want %q", asked, want)
+	}
+}
+
+func TestDamageThatLooksLikeANewerFormatDoesNotStopLookups(t *testing.T) {
+	p := drifttest.NewPair(t, 2, 0)
+	marker, err := proto.Marshal(&recordpb.Closed{FormatVersion: 99})
+	if err != nil {
+		t.Fatal(err)
+	}
+	gids := []string{string(p.Rows[0].Gid), string(p.Rows[1].Gid)}
+	p.West.Behind("UPDATE lockstep_journal SET closed = ? WHERE gid = ?", slices.Concat(p.Rows[0].Closed, marker), []byte(gids[0]))
+	p.West.Mux = drifttest.NewMux(&Served{Journal: p.West.Journal, Live: func(context.Context, string) (bool, error) { return false, nil }})
+	client := remote.Client{Ask: p, Regions: []string{"west"}}
+	if got, err := client.Known(t.Context(), nil, gids, "?since=0"); err != nil || len(got) != 2 {
+		t.Errorf("got %v, %v", got, err)
 	}
 }

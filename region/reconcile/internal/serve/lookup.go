@@ -13,6 +13,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
+	"github.com/lockstep-tx/lockstep/region/format"
 	"github.com/lockstep-tx/lockstep/region/journal"
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/messages"
 	"github.com/lockstep-tx/lockstep/region/slot"
@@ -27,18 +28,32 @@ func (s *Served) readable(ctx context.Context, gids []string) (map[string]*recor
 		return nil, fmt.Errorf("%d gids; at most %d are answered", len(gids), messages.KnownMax)
 	}
 	found, err := s.Journal.GetAll(ctx, gids)
-	if !errors.Is(err, record.ErrCorrupt) {
+	if !errors.Is(err, record.ErrCorrupt) && !format.MustKeep(err) {
 		return found, err
 	}
 	found = map[string]*record.Tx{}
 	for _, gid := range gids {
-		if tx, err := s.Journal.Get(ctx, txn.Gid(gid)); err != nil && !errors.Is(err, record.ErrCorrupt) {
+		tx, err := s.Journal.Get(ctx, txn.Gid(gid))
+		if format.MustKeep(err) {
+			err = s.unlessDamaged(ctx, gid, err)
+		}
+		if err != nil && !errors.Is(err, record.ErrCorrupt) {
 			return nil, err
 		} else if tx != nil {
 			found[gid] = tx
 		}
 	}
 	return found, nil
+}
+
+// unlessDamaged returns nil if a row only looks like a newer format, or like one of an unknown key.
+func (s *Served) unlessDamaged(ctx context.Context, gid string, unreadable error) error {
+	row, err := s.Journal.Row(ctx, txn.Gid(gid))
+	if err != nil || row == nil || len(row.Closed) == 0 {
+		return errors.Join(unreadable, err)
+	}
+	_, err = s.Journal.Sound(ctx, row)
+	return err
 }
 
 // knownOfPostings is known, but does not ask whether the store still has a transaction that has finished.
