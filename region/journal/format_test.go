@@ -39,9 +39,12 @@ func TestRowOfNewerFormatIsNeitherSkippedNorRepaired(t *testing.T) {
 	})
 }
 
-func TestDamageThatLooksLikeANewerFormatOrAnotherKeyIsRepaired(t *testing.T) {
+func TestDamageThatLooksLikeANewerFormatIsRepaired(t *testing.T) {
+	record.SetFormat(record.CompressedFormat) // Only that format has a version to damage.
+	row := payments("p", 1)[0]
+	record.SetFormat(0)
 	onEach(t, func(t *testing.T, url string) {
-		j, row := open(t, url), payments("p", 1)[0]
+		j := open(t, url)
 		mustAppend(t, j, row)
 		misleading := 0
 		for column, intact := range map[string][]byte{"closed": row.Closed, "progress": row.Progress} {

@@ -70,23 +70,23 @@ func (j *database) sound(ctx context.Context, rows []*engine.Row) ([]*engine.Row
 	return rows, err
 }
 
-// checkRowFormat keeps a row of a newer format from being treated as damaged and overwritten.
-// One damaged byte can also look like a newer format or an unknown key. The chain hashes the stored bytes in every format,
-// so a row that does not continue a known event is damaged. Without that proof, the row is kept.
+// formatError says why a row looks like one of a newer format or an unknown key, or is nil. One damaged byte can look like that too.
+func formatError(r *engine.Row) error {
+	if _, err := (&stored{row: *r, body: 1}).tx(); format.MustKeep(err) {
+		return err
+	}
+	return nil
+}
+
+// checkRowFormat returns the formatError of a row that its chain proves intact. The chain hashes the stored bytes in every format.
 func (j *database) checkRowFormat(ctx context.Context, r *engine.Row) error {
-	_, unreadable := (&stored{row: *r, body: 1}).tx()
-	if !format.MustKeep(unreadable) {
+	unreadable := formatError(r)
+	if unreadable == nil {
 		return nil
 	}
 	chain := continuing{j: j, here: map[position]*record.Head{}}
-	for _, e := range eventsOfRow(r) {
-		previous, err := chain.before(ctx, &e)
-		if err != nil {
-			return err
-		}
-		if isDamaged := previous != nil && !e.Follows(*previous); isDamaged {
-			return nil
-		}
+	if isIntact, err := chain.continues(ctx, r); !isIntact {
+		return err
 	}
 	return unreadable
 }
@@ -177,8 +177,9 @@ func (j *database) Restore(ctx context.Context, rows ...*engine.Row) (refused []
 		if err != nil {
 			return nil, err
 		}
-		if is != nil {
-			if err := j.checkRowFormat(ctx, is); err != nil {
+		// A row that may be newer is replaced only by one with the same hashes. If that one is sound, it has the original bytes.
+		if is != nil && (is.Decision != r.Decision || is.Finish != r.Finish) {
+			if err := formatError(is); err != nil {
 				return nil, err
 			}
 		}

@@ -155,8 +155,6 @@ func (j *Journal) mergeFinished(ctx context.Context, from, to int64, limit int, 
 		last = oldest.head.row.FinishedAt
 		if tx, err := oldest.head.tx(); err == nil {
 			each(oldest.settled.apply(tx), slotOfGid(tx.State.Gid))
-		} else if isSummary := oldest.head.body == 0; isSummary && format.MustKeep(err) { // No chain covers a summary.
-			return read, last, err
 		} else {
 			unreadable(&oldest.head.row, err)
 		}

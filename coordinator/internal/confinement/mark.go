@@ -56,7 +56,7 @@ func (m *Mark) WriteRestored(ctx context.Context, snapshot clientv3.KV) error {
 	if err != nil {
 		return fmt.Errorf("read %s in the backup: %w", markKey, err)
 	}
-	if earlier != nil && earlier.HasEntered {
+	if earlier != nil && (earlier.HasEntered || earlier.IsCopy) {
 		m.InPlace = false
 		if m.Arbiter == 0 { // No arbiter keeps the State of a single region.
 			m.IsCopy = m.IsCopy || earlier.IsCopy
@@ -127,7 +127,7 @@ func (m *Member) enter(ctx context.Context, hasServed bool) (err error) {
 		return fmt.Errorf("read %s: %w", markKey, err)
 	}
 	state, err := Read(ctx, m.Store)
-	if m.IsSingleRegion && errors.Is(err, rpctypes.ErrPermissionDenied) {
+	if state == nil && m.IsSingleRegion && errors.Is(err, rpctypes.ErrPermissionDenied) {
 		return m.enterWithoutState(err)
 	}
 	if err != nil || m.mark == nil && state == nil {

@@ -45,3 +45,14 @@ func TestOnlyAnOriginalSingleRegionStartsWithoutAccessToTheState(t *testing.T) {
 		}
 	}
 }
+
+func (regionalRole) Put(context.Context, string, string, ...clientv3.OpOption) (*clientv3.PutResponse, error) {
+	return &clientv3.PutResponse{}, nil
+}
+
+func TestTheBackupOfACopyThatNeverStartedIsACopy(t *testing.T) {
+	mark := Mark{InPlace: true}
+	if err := mark.WriteRestored(t.Context(), regionalRole{mark: `{"copy":true}`}); err != nil || mark.InPlace || !mark.IsCopy {
+		t.Errorf("got %+v, %v", mark, err)
+	}
+}

@@ -46,7 +46,7 @@ func (s *Served) readable(ctx context.Context, gids []string) (map[string]*recor
 	return found, nil
 }
 
-// unlessDamaged returns nil if a row only looks like a newer format, or like one of an unknown key.
+// unlessDamaged keeps the error of a newer format or an unknown key only for a row that is intact or trimmed.
 func (s *Served) unlessDamaged(ctx context.Context, gid string, unreadable error) error {
 	row, err := s.Journal.Row(ctx, txn.Gid(gid))
 	if err != nil || row == nil || len(row.Closed) == 0 {
