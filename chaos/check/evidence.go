@@ -10,6 +10,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"database/sql"
+	"errors"
 	"fmt"
 	"net/url"
 	"strings"
@@ -21,7 +22,6 @@ import (
 
 	"github.com/lockstep-tx/lockstep/chaos/history"
 	"github.com/lockstep-tx/lockstep/chaos/tap"
-	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 // Account is one account's row, or the sum of its rows.
@@ -235,10 +235,19 @@ func reading(ctx context.Context, address string, f func(tx *sql.Tx, kind string
 
 // all reads the rows of a query.
 func all[T any](tx *sql.Tx, query string, scan func(rows *sql.Rows, t *T) error) (out []T, err error) {
-	if out, err = sqlrows.Collect(context.Background(), tx, query, nil, scan); err != nil {
+	rows, err := tx.Query(query)
+	if err != nil {
 		return nil, fmt.Errorf("%.60s…: %w", query, err)
 	}
-	return out, nil
+	defer func() { err = errors.Join(err, rows.Close()) }()
+	for rows.Next() {
+		var t T
+		if err := scan(rows, &t); err != nil {
+			return nil, err
+		}
+		out = append(out, t)
+	}
+	return out, rows.Err()
 }
 
 func accounts(tx *sql.Tx) ([]Account, error) {

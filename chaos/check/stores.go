@@ -5,6 +5,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
+	"net/http"
 	"slices"
 	"strconv"
 	"strings"
@@ -12,8 +14,6 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/protobuf/encoding/protowire"
-
-	"github.com/lockstep-tx/lockstep/deploy/local/web"
 )
 
 // Where a region's etcd has its slots and its transactions.
@@ -179,7 +179,25 @@ func ReadView(ctx context.Context, name, admin string) (View, error) {
 }
 
 func get(ctx context.Context, url string, into any) error {
-	return web.Request{URL: url, Limit: lookLimit}.Decode(ctx, into)
+	ctx, cancel := context.WithTimeout(ctx, lookLimit)
+	defer cancel()
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
+	if err != nil {
+		return err
+	}
+	resp, err := http.DefaultClient.Do(req)
+	if err != nil {
+		return err
+	}
+	defer resp.Body.Close()
+	raw, err := io.ReadAll(resp.Body)
+	if err == nil && resp.StatusCode != http.StatusOK {
+		err = fmt.Errorf("%s: %s: %s", url, resp.Status, raw)
+	}
+	if err != nil {
+		return err
+	}
+	return json.Unmarshal(raw, into)
 }
 
 // Differences are what the stores do not agree in; it examined so many pairs.

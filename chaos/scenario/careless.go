@@ -13,7 +13,7 @@ import (
 	"github.com/lockstep-tx/lockstep/chaos/fault"
 	"github.com/lockstep-tx/lockstep/chaos/history"
 	"github.com/lockstep-tx/lockstep/coordinator/bench/careless"
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
+	"github.com/lockstep-tx/lockstep/region/delay"
 )
 
 const (
@@ -96,7 +96,7 @@ func (r *running) judgeCareless(ctx context.Context, client *careless.Client) (o
 func (r *running) lastingProblems(ctx context.Context, find func() []string) []string {
 	patience := 2 * r.scaled(cmp.Or(r.o.Quiet, quietLimit))
 	problems := find()
-	for fewest, fell := len(problems), time.Now(); len(problems) > 0 && time.Since(fell) < patience && clock.Wait(ctx, time.Second); {
+	for fewest, fell := len(problems), time.Now(); len(problems) > 0 && time.Since(fell) < patience && delay.Wait(ctx, time.Second); {
 		if problems = find(); len(problems) < fewest {
 			fewest, fell = len(problems), time.Now()
 		}

@@ -14,7 +14,7 @@ import (
 	"github.com/lockstep-tx/lockstep/chaos/check"
 	"github.com/lockstep-tx/lockstep/chaos/proc"
 	"github.com/lockstep-tx/lockstep/chaos/workload"
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
+	"github.com/lockstep-tx/lockstep/region/delay"
 )
 
 // inspection reads the final state of one participant of a topology.
@@ -136,7 +136,7 @@ func (in *inspection) converged(ctx context.Context, once bool) (check.Compariso
 		if time.Since(changed) > patience || time.Since(began) > slowRunnerLimit {
 			return now, nil
 		}
-		if !clock.Wait(ctx, 200*time.Millisecond) {
+		if !delay.Wait(ctx, 200*time.Millisecond) {
 			return now, ctx.Err()
 		}
 	}

@@ -9,7 +9,7 @@ import (
 	"github.com/lockstep-tx/lockstep/chaos/fault"
 	"github.com/lockstep-tx/lockstep/chaos/history"
 	"github.com/lockstep-tx/lockstep/chaos/internal/truth"
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
+	"github.com/lockstep-tx/lockstep/region/delay"
 )
 
 // This file is what is looked at while the load runs.
@@ -64,7 +64,7 @@ func (r *running) snapshots(ctx context.Context) (stop func()) {
 	var wg sync.WaitGroup
 	for _, region := range r.d.Regions {
 		wg.Go(func() {
-			for clock.Wait(ctx, snapshotEvery) {
+			for delay.Wait(ctx, snapshotEvery) {
 				s, err := r.readSnapshot(ctx, region)
 				if err != nil {
 					continue // the arming condition counts those that came
@@ -75,7 +75,7 @@ func (r *running) snapshots(ctx context.Context) (stop func()) {
 			}
 		})
 		wg.Go(func() {
-			for rest := glimpseEvery; !r.d.Foreign && clock.Wait(ctx, rest); {
+			for rest := glimpseEvery; !r.d.Foreign && delay.Wait(ctx, rest); {
 				began := time.Now()
 				g, err := r.readGlimpse(ctx, region)
 				rest = max(glimpseEvery, glimpseShare*time.Since(began))
@@ -89,7 +89,7 @@ func (r *running) snapshots(ctx context.Context) (stop func()) {
 		})
 		wg.Go(func() {
 			seen := map[[2]int64]check.Reach{}
-			for rest := reachEvery; clock.Wait(ctx, rest); {
+			for rest := reachEvery; delay.Wait(ctx, rest); {
 				began := time.Now()
 				now, err := r.readReaches(ctx, region)
 				rest = reachEvery

@@ -7,7 +7,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/chaos/check"
 	"github.com/lockstep-tx/lockstep/chaos/history"
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
+	"github.com/lockstep-tx/lockstep/region/delay"
 )
 
 // journals reads both.
@@ -63,7 +63,7 @@ func (r *running) quiet(ctx context.Context) {
 		} else if calm++; calm == 2 { // what has just ended may be on its way to a journal at the first look
 			return
 		}
-		clock.Wait(ctx, 300*time.Millisecond)
+		delay.Wait(ctx, 300*time.Millisecond)
 	}
 	r.o.Say("%s: not quiet after %v", r.s.ID, limit)
 }
@@ -121,7 +121,7 @@ func (r *running) driven(ctx context.Context, e *check.Evidence) {
 			var v check.View
 			var err error
 			for range 3 {
-				if v, err = check.ReadView(ctx, c.Name, region.Admin[i]); err == nil || !clock.Wait(ctx, time.Second) {
+				if v, err = check.ReadView(ctx, c.Name, region.Admin[i]); err == nil || !delay.Wait(ctx, time.Second) {
 					break
 				}
 			}

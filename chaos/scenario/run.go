@@ -18,7 +18,7 @@ import (
 	"github.com/lockstep-tx/lockstep/chaos/history"
 	"github.com/lockstep-tx/lockstep/chaos/proc"
 	"github.com/lockstep-tx/lockstep/chaos/workload"
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
+	"github.com/lockstep-tx/lockstep/region/delay"
 )
 
 const (
@@ -303,13 +303,13 @@ func (r *running) warm(ctx context.Context) error {
 	// The first answers come when the coordinators have heard of the wallets and of their slots, and a database is slow at first.
 	limit := time.Now().Add(r.scaled(20 * time.Second))
 	for history.Rate(r.log.Ops(), r.log.Now()-1e9, r.log.Now()) < need && time.Now().Before(limit) {
-		if !clock.Wait(ctx, 100*time.Millisecond) {
+		if !delay.Wait(ctx, 100*time.Millisecond) {
 			return ctx.Err()
 		}
 	}
 	for { // One fast second does not end a JVM's warm-up. The fault follows the first whole period that is fast enough.
 		from := r.log.Now()
-		if !clock.Wait(ctx, warmUp) {
+		if !delay.Wait(ctx, warmUp) {
 			return ctx.Err()
 		}
 		for end := time.Now().Add(5 * time.Second); len(r.log.Flying()) < inFlightNeeded && time.Now().Before(end); {
@@ -347,7 +347,7 @@ func (r *running) faulty(ctx context.Context, active fault.Active) (err error) {
 		r.res.inconclusive("%v", err)
 	}
 	r.o.Say("%s: %s", r.s.ID, r.res.Effective.What)
-	if !clock.Wait(ctx, r.s.Hold) {
+	if !delay.Wait(ctx, r.s.Hold) {
 		return ctx.Err()
 	}
 	if err := r.heal(ctx, active); err != nil {
@@ -377,7 +377,7 @@ func (r *running) faulty(ctx context.Context, active fault.Active) (err error) {
 			r.res.inconclusive("%.0f decisions a second at most within %.0f s of the healing, %.0f before the fault, %.0f wanted", r.res.RateAfter, r.res.Back, r.res.Rate, want)
 			return nil
 		}
-		if !clock.Wait(ctx, 200*time.Millisecond) {
+		if !delay.Wait(ctx, 200*time.Millisecond) {
 			return ctx.Err()
 		}
 	}

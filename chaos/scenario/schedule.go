@@ -14,7 +14,7 @@ import (
 	"github.com/lockstep-tx/lockstep/chaos/fault"
 	"github.com/lockstep-tx/lockstep/chaos/proc"
 	"github.com/lockstep-tx/lockstep/chaos/workload"
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
+	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/format"
 )
 
@@ -188,7 +188,7 @@ func (r *running) again(ctx context.Context, load *workload.Load) error {
 
 // at waits until so much time has passed since the load began.
 func (r *running) at(ctx context.Context, load *workload.Load, d time.Duration) bool {
-	return clock.Wait(ctx, max(0, d-time.Duration(r.log.Now()-load.Began())))
+	return delay.Wait(ctx, max(0, d-time.Duration(r.log.Now()-load.Began())))
 }
 
 // Red are the checkers that have found something.

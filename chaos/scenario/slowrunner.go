@@ -10,7 +10,7 @@ import (
 	"github.com/lockstep-tx/lockstep/chaos/check"
 	"github.com/lockstep-tx/lockstep/chaos/fault"
 	"github.com/lockstep-tx/lockstep/chaos/history"
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
+	"github.com/lockstep-tx/lockstep/region/delay"
 )
 
 const (
@@ -48,7 +48,7 @@ func repeatInconclusive(ctx context.Context, o Options, run func(Options) Result
 // exercise keeps the load running until the checkers have enough to examine, as long as transactions still commit.
 func (r *running) exercise(ctx context.Context) error {
 	began, progressed, commits := time.Now(), time.Now(), 0
-	for clock.Wait(ctx, 200*time.Millisecond) {
+	for delay.Wait(ctx, 200*time.Millisecond) {
 		if n := r.commits(); n > commits {
 			commits = n
 			progressed = time.Now()

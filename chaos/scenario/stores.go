@@ -11,7 +11,7 @@ import (
 	"github.com/lockstep-tx/lockstep/chaos/check"
 	"github.com/lockstep-tx/lockstep/chaos/proc"
 	"github.com/lockstep-tx/lockstep/coordinator/api/client"
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
+	"github.com/lockstep-tx/lockstep/region/delay"
 )
 
 const (
@@ -62,7 +62,7 @@ func (r *running) stores(ctx context.Context) (s check.Stores, err error) {
 				break
 			}
 		}
-		if time.Now().After(end) || !clock.Wait(ctx, 200*time.Millisecond) {
+		if time.Now().After(end) || !delay.Wait(ctx, 200*time.Millisecond) {
 			break
 		}
 	}

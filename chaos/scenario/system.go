@@ -12,7 +12,7 @@ import (
 	"github.com/lockstep-tx/lockstep/chaos/history"
 	"github.com/lockstep-tx/lockstep/chaos/proc"
 	"github.com/lockstep-tx/lockstep/chaos/workload"
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
+	"github.com/lockstep-tx/lockstep/region/delay"
 )
 
 // System is what is tested in Lockstep's place, under the same rules: the fault must be proven, the load in flight, and the
@@ -90,7 +90,7 @@ func (r *running) otherSnapshots(ctx context.Context) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
 	wg.Go(func() {
-		for clock.Wait(ctx, snapshotEvery/2) {
+		for delay.Wait(ctx, snapshotEvery/2) {
 			s, err := r.o.System.Snapshot(ctx)
 			if err != nil {
 				continue // the arming condition counts those that came

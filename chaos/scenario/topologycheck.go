@@ -15,7 +15,7 @@ import (
 	"github.com/lockstep-tx/lockstep/chaos/internal/accounttable"
 	"github.com/lockstep-tx/lockstep/chaos/proc"
 	"github.com/lockstep-tx/lockstep/chaos/tap"
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
+	"github.com/lockstep-tx/lockstep/region/delay"
 )
 
 // This file finds mistakes in a topology file early, so that they are not reported as a fault's result.
@@ -112,7 +112,7 @@ func (r *running) underCheckedLoad(ctx context.Context) error {
 		var watcher sync.WaitGroup
 		watcher.Go(func() {
 			defer cancel()
-			for mistake == nil && clock.Wait(ctx, 2*time.Second) {
+			for mistake == nil && delay.Wait(ctx, 2*time.Second) {
 				mistake = missingRoute(r.d.Regions[0].Tap.Calls())
 			}
 		})

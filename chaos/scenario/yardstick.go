@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
+	"github.com/lockstep-tx/lockstep/region/delay"
 )
 
 const (
@@ -42,7 +42,7 @@ func (y *yardstick) follow(ctx context.Context, now func() int64) error {
 	defer runtime.UnlockOSThread()
 	// Branches and calls, as in the product.
 	text := []byte("[" + strings.Repeat(`{"account":"a","amount":12345},`, 4000) + "0]")
-	for clock.Wait(ctx, yardstickEvery) {
+	for delay.Wait(ctx, yardstickEvery) {
 		var from, to unix.Timespec
 		err := unix.ClockGettime(unix.CLOCK_THREAD_CPUTIME_ID, &from)
 		if json.Valid(text); err == nil {

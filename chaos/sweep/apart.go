@@ -10,7 +10,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/chaos/seed"
 	"github.com/lockstep-tx/lockstep/chaos/workload"
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
+	"github.com/lockstep-tx/lockstep/region/delay"
 )
 
 // find gives a class by its id.
@@ -117,7 +117,7 @@ func (w *world) rewinds(ctx context.Context, n int, load **workload.Load) error 
 				return err
 			}
 		}
-		if !clock.Wait(ctx, backupAge) {
+		if !delay.Wait(ctx, backupAge) {
 			return ctx.Err()
 		}
 		// What is under way at the restore would be a question to its client, and stay open: it ends first.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/chaos/check"
 	"github.com/lockstep-tx/lockstep/chaos/seed"
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
+	"github.com/lockstep-tx/lockstep/region/delay"
 )
 
 // restLimit is how long is waited for everything to come to rest.
@@ -35,7 +35,7 @@ func (w *world) rest(ctx context.Context) (*reading, error) {
 			w.o.Say("not at rest: %s", open)
 			return r, nil
 		}
-		if !clock.Wait(ctx, 300*time.Millisecond) {
+		if !delay.Wait(ctx, 300*time.Millisecond) {
 			return nil, ctx.Err()
 		}
 	}

@@ -27,8 +27,8 @@ import (
 	"github.com/lockstep-tx/lockstep/chaos/proc"
 	"github.com/lockstep-tx/lockstep/chaos/seed"
 	"github.com/lockstep-tx/lockstep/chaos/workload"
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/participants/sqldb"
+	"github.com/lockstep-tx/lockstep/region/delay"
 )
 
 // Options of a sweep.
@@ -272,7 +272,7 @@ func (w *world) sweep(ctx context.Context, each int, load **workload.Load) error
 		}
 	}
 	w.rnd.Shuffle(len(queue), func(i, k int) { queue[i], queue[k] = queue[k], queue[i] })
-	if !clock.Wait(ctx, w.scaled(settleAge+3*time.Second)) {
+	if !delay.Wait(ctx, w.scaled(settleAge+3*time.Second)) {
 		return ctx.Err()
 	}
 	end := time.Now().Add(w.scaled(time.Duration(len(queue))*3*time.Second + time.Minute))

@@ -7,8 +7,6 @@ import (
 	"strconv"
 	"sync"
 	"time"
-
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
 )
 
 const (
@@ -91,7 +89,9 @@ func (t *Tap) dawdle(ctx context.Context, c *Call, rules Rules) {
 	t.mu.Unlock()
 	began := time.Now()
 	left := false
-	if !clock.Wait(ctx, time.Duration(lot(again+call)*float64(rules.SlowMax))) {
+	select {
+	case <-time.After(time.Duration(lot(again+call) * float64(rules.SlowMax))):
+	case <-ctx.Done():
 		left = true
 	}
 	t.mu.Lock()

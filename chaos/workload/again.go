@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/chaos/history"
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
+	"github.com/lockstep-tx/lockstep/region/delay"
 )
 
 // Operation is one operation of a load: as it was drawn and made, or as it is to be made again.
@@ -49,7 +49,7 @@ func (s *lane) again(ctx context.Context) {
 		if p.Lane != s.n {
 			continue
 		}
-		if !clock.Wait(ctx, p.At-time.Duration(s.log.Now()-s.began)) {
+		if !delay.Wait(ctx, p.At-time.Duration(s.log.Now()-s.began)) {
 			return
 		}
 		s.perform(&p)

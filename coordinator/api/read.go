@@ -11,10 +11,10 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/api/apipb"
 	"github.com/lockstep-tx/lockstep/coordinator/api/client"
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/mutant"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
+	"github.com/lockstep-tx/lockstep/region/delay"
 )
 
 func transactionOf(st *txn.State) *apipb.Transaction {
@@ -85,7 +85,7 @@ func (s *Server) Watch(in *apipb.GetRequest, stream apipb.Coordinator_WatchServe
 			}
 			last, pause = now, watchSoon
 		}
-		if !clock.Wait(ctx, pause) {
+		if !delay.Wait(ctx, pause) {
 			return status.FromContextError(ctx.Err()).Err()
 		}
 	}

@@ -6,9 +6,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/mutant"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
+	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
@@ -206,7 +206,7 @@ func (r *Runner) journalLoop(ctx context.Context) {
 			}
 			if wait == time.Hour {
 				// The first row of a batch: give it company.
-				clock.Wait(ctx, r.cfg.JournalDelay/4)
+				delay.Wait(ctx, r.cfg.JournalDelay/4)
 			}
 			continue
 		}
@@ -222,7 +222,7 @@ func (r *Runner) journalLoop(ctx context.Context) {
 		if err != nil {
 			r.cfg.Log.Error("the journal rejects writes; finished transactions stay in etcd", "rows", len(rows), "err", err)
 			if rows = r.rows.retryFailed(rows, err); !slot.IsPartial(err) {
-				clock.Wait(ctx, journalRetry)
+				delay.Wait(ctx, journalRetry)
 			}
 		}
 		r.journaled(rows)

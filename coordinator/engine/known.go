@@ -9,8 +9,8 @@ import (
 
 	"github.com/bits-and-blooms/bloom/v3"
 
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
+	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
@@ -240,7 +240,7 @@ func (r *Runner) knownLoop(ctx context.Context) {
 			continue
 		}
 		r.cfg.Log.Warn("the journal's gids could not be read; unknown gids are looked up one by one", "err", err)
-		clock.Wait(ctx, pause)
+		delay.Wait(ctx, pause)
 		pause = min(2*pause, time.Minute)
 		r.known.requestRebuild()
 	}
@@ -276,9 +276,9 @@ func (r *Runner) readGids(ctx context.Context, j slotJournal, n int) (gids []txn
 	err = j.SlotGids(ctx, n, func(page []txn.Gid) {
 		if gids = append(gids, page...); len(page) > smallPage {
 			took, before := time.Since(started), r.known.additions.Load()
-			clock.Wait(ctx, pausePerRead*took)
+			delay.Wait(ctx, pausePerRead*took)
 			if r.known.additions.Load() != before { // The lookups that a filter saves cost less than this read.
-				clock.Wait(ctx, extraWhenBusy*took)
+				delay.Wait(ctx, extraWhenBusy*took)
 			}
 		}
 		started = time.Now()

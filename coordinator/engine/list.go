@@ -9,9 +9,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
+	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
@@ -234,7 +234,7 @@ func (r *Runner) AdvanceClock(ctx context.Context, move func()) ([]txn.Gid, erro
 		if quiet {
 			break
 		}
-		if !clock.Wait(ctx, 2*time.Millisecond) {
+		if !delay.Wait(ctx, 2*time.Millisecond) {
 			err = context.Cause(ctx)
 		}
 	}

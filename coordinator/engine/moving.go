@@ -11,9 +11,9 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
+	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
@@ -151,7 +151,7 @@ func (r *Runner) retry(ctx context.Context, moves []Move, what string, work func
 			}
 		}
 		r.cfg.Log.Warn("a move is waiting; retrying", "what", what, "slots", len(moves), "first", moves[0].Slot, "attempt", attempt, "err", err)
-		if !clock.Wait(ctx, time.Duration(min(attempt, 10))*50*time.Millisecond) {
+		if !delay.Wait(ctx, time.Duration(min(attempt, 10))*50*time.Millisecond) {
 			return false
 		}
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
+	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
@@ -84,7 +85,7 @@ func (r *Runner) announce(ctx context.Context) {
 			return
 		}
 		r.cfg.Log.Warn("the announcement was lost; announcing again", "err", err)
-		clock.Wait(ctx, 200*time.Millisecond)
+		delay.Wait(ctx, 200*time.Millisecond)
 	}
 }
 
@@ -231,7 +232,7 @@ func (r *Runner) claim(ctx context.Context, slots []int) {
 			})
 			return
 		}
-		clock.Wait(ctx, time.Duration(min(attempt, 20))*50*time.Millisecond)
+		delay.Wait(ctx, time.Duration(min(attempt, 20))*50*time.Millisecond)
 	}
 }
 
@@ -467,7 +468,7 @@ func (r *Runner) saved(ctx context.Context) bool {
 // sample reports gauges and sheds load when the store fills up.
 func (r *Runner) sample(ctx context.Context) {
 	for {
-		if !clock.Wait(ctx, clock.UntilTick(time.Second)) {
+		if !delay.Wait(ctx, clock.UntilTick(time.Second)) {
 			return
 		}
 		uctx, cancel := context.WithTimeout(ctx, time.Second)

@@ -3,7 +3,7 @@ package engine
 import (
 	"context"
 
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
+	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
@@ -37,7 +37,7 @@ func (r *Runner) cutOwn(ctx context.Context, m Move) {
 		return
 	}
 	r.cfg.Log.Warn("could not set aside the unreplicated records of a returning slot; retrying", "slot", m.Slot, "err", err)
-	clock.Wait(ctx, handBackPause)
+	delay.Wait(ctx, handBackPause)
 }
 
 // cutBeforeImport reports whether a claimed slot may be imported. It covers a slot that arrives before cutOwn knows of its loss.

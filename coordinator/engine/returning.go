@@ -8,9 +8,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
+	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
@@ -99,7 +99,7 @@ func (r *Runner) reportHandBack(ctx context.Context, m Move, seal *slot.Seal, er
 		if !errors.Is(err, ErrDiverged) {
 			r.cfg.Log.Warn("recovery of a failed-over slot is incomplete; retrying", "slot", m.Slot, "err", err)
 		}
-		clock.Wait(ctx, handBackPause)
+		delay.Wait(ctx, handBackPause)
 	}
 }
 

@@ -9,13 +9,13 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/etcdadmin"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/identity"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/services"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/witness"
 	"github.com/lockstep-tx/lockstep/coordinator/store/etcdstore"
 	"github.com/lockstep-tx/lockstep/region/arbiter"
+	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/etcdread"
 )
 
@@ -32,7 +32,7 @@ func (s *Server) awaitRegions(ctx context.Context) error {
 			return err
 		}
 		s.log.Warn("waiting for the arbiter; this coordinator is not ready", "err", err, "runbook", "docs/runbooks/arbiter-lost.md")
-		if !clock.Wait(ctx, time.Second) {
+		if !delay.Wait(ctx, time.Second) {
 			return ctx.Err()
 		}
 	}

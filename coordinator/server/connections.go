@@ -11,6 +11,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/internal/health"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/paths"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/text"
+	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/place"
 )
 
@@ -20,7 +21,7 @@ import (
 // watchConnections probes for status, unless the watcher of --survive region does so.
 func (s *Server) watchConnections(ctx context.Context) {
 	for {
-		if !clock.Wait(ctx, clock.UntilTick(paths.ProbeEvery)) {
+		if !delay.Wait(ctx, clock.UntilTick(paths.ProbeEvery)) {
 			return
 		}
 		if !s.usesSurvival() {

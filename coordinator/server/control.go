@@ -9,7 +9,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/activity"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
@@ -17,6 +16,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/internal/control"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/controlhttp"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/text"
+	"github.com/lockstep-tx/lockstep/region/delay"
 )
 
 // controlTimeout limits one round of the control service's requests.
@@ -119,7 +119,7 @@ func (s *Server) gaugeDrift(ctx context.Context) error {
 		} else if ctx.Err() == nil {
 			s.log.Warn("the drift metrics were not updated", "err", err)
 		}
-		if !clock.Wait(ctx, min(max(s.cfg.DriftScanInterval, time.Second), 30*time.Second)) {
+		if !delay.Wait(ctx, min(max(s.cfg.DriftScanInterval, time.Second), 30*time.Second)) {
 			return nil
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/internal/services"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/text"
 	"github.com/lockstep-tx/lockstep/region/arbiter"
+	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/topology"
 	"github.com/lockstep-tx/lockstep/region/workhealth"
 )
@@ -73,7 +74,7 @@ func (s *Server) watchDescriptors(ctx context.Context) {
 			}
 			mayHaveMessage = lack != nil || err != nil
 		}
-		if !clock.Wait(ctx, clock.UntilTick(paths.ProbeEvery)) {
+		if !delay.Wait(ctx, clock.UntilTick(paths.ProbeEvery)) {
 			return
 		}
 	}

@@ -14,11 +14,11 @@ import (
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/status"
 
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/doctor"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/etcdadmin"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/health"
 	"github.com/lockstep-tx/lockstep/coordinator/store/etcdstore"
+	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/journal"
 	"github.com/lockstep-tx/lockstep/region/workhealth"
 )
@@ -206,7 +206,7 @@ func (h *grpcHealth) Watch(req *healthpb.HealthCheckRequest, stream healthpb.Hea
 // reportTopic logs the problems of the region's Kafka topic once, as soon as Kafka works.
 func (s *Server) reportTopic(ctx context.Context) {
 	for ok := false; !ok; ok = s.failing()["kafka"] == "" {
-		if !clock.Wait(ctx, readyGrace) {
+		if !delay.Wait(ctx, readyGrace) {
 			return
 		}
 	}

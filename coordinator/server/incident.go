@@ -8,9 +8,9 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/control"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/text"
+	"github.com/lockstep-tx/lockstep/region/delay"
 )
 
 // This file exports the headline of lockstep region status, so that one alert can name an incident's cause.
@@ -46,7 +46,7 @@ func (s *Server) gaugeIncident(ctx context.Context) error {
 		return err
 	}
 	for {
-		if !clock.Wait(ctx, incidentEvery) {
+		if !delay.Wait(ctx, incidentEvery) {
 			return nil
 		}
 		select {

@@ -7,8 +7,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
+	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
@@ -26,7 +26,7 @@ type journalDamage struct {
 func (s *Server) watchJournal(ctx context.Context) {
 	var waiting map[int]uint64
 	for {
-		if !clock.Wait(ctx, journalCheckInterval) {
+		if !delay.Wait(ctx, journalCheckInterval) {
 			return
 		}
 		var err error

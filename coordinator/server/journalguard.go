@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/api/admin"
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/journalguard"
+	"github.com/lockstep-tx/lockstep/region/delay"
 )
 
 // guardJournal returns nil for SQLite, which has no standbys, unless a restore has recorded a loss.
@@ -40,7 +40,7 @@ func (s *Server) maintainReceipts(ctx context.Context) {
 			s.log.Warn("old journal receipts were not deleted", "err", err)
 		}
 		cancel()
-		if !clock.Wait(ctx, time.Hour) {
+		if !delay.Wait(ctx, time.Hour) {
 			return
 		}
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/internal/services"
 	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/region/arbiter"
+	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/replica"
 	"github.com/lockstep-tx/lockstep/region/topology"
 )
@@ -29,7 +30,7 @@ func (r *regions) addresses() map[string]topology.Region { return r.place.Topolo
 // followMembership applies added and removed regions until ctx ends. It fails if this coordinator's own region is removed.
 func (s *Server) followMembership(ctx context.Context) error {
 	for reported := ""; ; {
-		if !clock.Wait(ctx, clock.UntilTick(membershipEvery)) {
+		if !delay.Wait(ctx, clock.UntilTick(membershipEvery)) {
 			return nil
 		}
 		switch err := s.updateMembership(ctx); {

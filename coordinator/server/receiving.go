@@ -15,6 +15,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/internal/lastknown"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/witness"
 	"github.com/lockstep-tx/lockstep/region/arbiter"
+	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/eventlog"
 	"github.com/lockstep-tx/lockstep/region/replica"
 	"github.com/lockstep-tx/lockstep/region/slot"
@@ -58,7 +59,7 @@ func (s *Server) rememberArbiter(ctx context.Context) {
 		if err != nil { // Status reports an etcd or an arbiter that does not answer.
 			s.log.Debug("could not store what the arbiter last said", "err", err)
 		}
-		if !clock.Wait(ctx, clock.UntilTick(rememberEvery)) {
+		if !delay.Wait(ctx, clock.UntilTick(rememberEvery)) {
 			return
 		}
 	}
@@ -70,7 +71,7 @@ func (s *Server) receiveMeanwhile(ctx context.Context) (stop func()) {
 	var receiving sync.WaitGroup
 	if s.lastKnown != nil && s.lastKnown.Deployment != nil && len(s.lastKnown.Deployment.Regions.Members()) == 2 {
 		receiving.Go(func() {
-			if !clock.Wait(ctx, receiveAfter) {
+			if !delay.Wait(ctx, receiveAfter) {
 				return
 			}
 			if err := s.receive(ctx, s.lastKnown.Deployment); err != nil && ctx.Err() == nil {

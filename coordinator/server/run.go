@@ -12,8 +12,8 @@ import (
 	dto "github.com/prometheus/client_model/go"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/telemetry"
+	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
@@ -112,7 +112,7 @@ func (s *Server) Run(ctx context.Context) error {
 		case <-gctx.Done():
 		}
 		s.stopping.Store(true)
-		clock.Wait(gctx, s.cfg.ShutdownDelay)
+		delay.Wait(gctx, s.cfg.ShutdownDelay)
 		s.log.Info("stopping: refusing new requests and finishing those in progress")
 		dctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.cfg.DrainTimeout)
 		defer cancel()

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
+	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/journal"
 )
 
@@ -15,7 +15,7 @@ const indexEvery = 30 * time.Second
 func (s *Server) indexJournal(ctx context.Context, db *journal.Journal) {
 	var settled int64
 	for failing := false; ; {
-		if !clock.Wait(ctx, indexEvery) {
+		if !delay.Wait(ctx, indexEvery) {
 			return
 		}
 		newest, err := db.UpdateSearchIndex(ctx, settled)

@@ -12,12 +12,12 @@ import (
 	"sync"
 	"time"
 
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/access"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/backup"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/witness"
 	"github.com/lockstep-tx/lockstep/coordinator/store/etcdstore"
+	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/format"
 	"github.com/lockstep-tx/lockstep/region/replica"
 	"github.com/lockstep-tx/lockstep/region/slot"
@@ -84,7 +84,7 @@ func (s *Server) admitStores(ctx context.Context) error {
 			return err
 		}
 		s.log.Warn("the stores could not be checked; this coordinator is not ready", "err", err)
-		if !clock.Wait(ctx, time.Second) {
+		if !delay.Wait(ctx, time.Second) {
 			return ctx.Err()
 		}
 	}

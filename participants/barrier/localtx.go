@@ -13,7 +13,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
+	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/sqlconn"
 )
 
@@ -46,7 +46,7 @@ func (b *Barrier) beginWith(ctx context.Context, lockWait time.Duration, enter f
 		if !isMySQLDeadlock(err) || attempt == maxEnterAttempts {
 			return nil, nil, err
 		}
-		if !clock.Wait(ctx, mathrand.N(time.Millisecond<<attempt)) {
+		if !delay.Wait(ctx, mathrand.N(time.Millisecond<<attempt)) {
 			return nil, nil, err
 		}
 	}

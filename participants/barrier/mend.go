@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
+	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/sqlconn"
 )
 
@@ -113,7 +113,7 @@ func (b *Barrier) kill(ctx context.Context, id int64) error {
 		if err == nil || errors.As(err, &gone) && gone.Number == 1094 {
 			return nil
 		}
-		if !clock.Wait(ctx, time.Second) {
+		if !delay.Wait(ctx, time.Second) {
 			return err
 		}
 	}

@@ -9,9 +9,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/sqldb"
+	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
@@ -224,7 +224,7 @@ func (s *Shards[T]) monitor(ctx context.Context, d *shard[T]) {
 				log.Error("a database is unavailable; calls for its accounts fail", "err", err)
 			}
 		}
-		if !clock.Wait(ctx, shardProbeInterval) {
+		if !delay.Wait(ctx, shardProbeInterval) {
 			return
 		}
 	}

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/participants/barrier"
+	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
@@ -214,7 +214,7 @@ func (l *Ledger) inTx(ctx context.Context, db *sql.DB, o *sql.TxOptions, f func(
 		if err == nil || !retryable(err) || attempt == 5 {
 			return err
 		}
-		if !clock.Wait(ctx, time.Duration(attempt)*5*time.Millisecond) {
+		if !delay.Wait(ctx, time.Duration(attempt)*5*time.Millisecond) {
 			return errors.Join(err, context.Cause(ctx))
 		}
 	}

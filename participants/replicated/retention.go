@@ -8,8 +8,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/participants/barrier"
+	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/history"
 )
 
@@ -72,7 +72,7 @@ func inPages(ctx context.Context, done *history.Progress, page func() (more bool
 		if more, err := page(); err != nil || !more {
 			return err
 		}
-		if !clock.Wait(ctx, time.Since(began)) {
+		if !delay.Wait(ctx, time.Since(began)) {
 			return context.Cause(ctx)
 		}
 	}

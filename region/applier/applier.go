@@ -24,6 +24,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
 	"github.com/lockstep-tx/lockstep/region/batching"
+	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/protocol"
 	"github.com/lockstep-tx/lockstep/region/registry"
 	"github.com/lockstep-tx/lockstep/region/slot"
@@ -256,7 +257,7 @@ func (a *Applier) Run(ctx context.Context) {
 			break
 		}
 		a.cfg.Log.Warn("could not read the replica position; retrying", "err", err)
-		clock.Wait(ctx, time.Second)
+		delay.Wait(ctx, time.Second)
 	}
 	var wg, noter sync.WaitGroup
 	chains := make(chan struct{})
@@ -308,7 +309,7 @@ func (a *Applier) Run(ctx context.Context) {
 			case <-ctx.Done():
 			}
 		}
-		clock.Wait(ctx, a.cfg.Every-time.Since(checked))
+		delay.Wait(ctx, a.cfg.Every-time.Since(checked))
 		a.gather(ctx)
 	}
 }
@@ -329,9 +330,9 @@ func (a *Applier) notes(ctx context.Context, ended <-chan struct{}) {
 	for last := false; !last; {
 		select {
 		case <-a.progressed:
-			clock.Wait(ctx, noteEvery)
+			delay.Wait(ctx, noteEvery)
 			if a.manyUnnoted() {
-				clock.Wait(ctx, noteManyEvery-noteEvery)
+				delay.Wait(ctx, noteManyEvery-noteEvery)
 			}
 		case <-time.After(clock.UntilTick(lookEvery)):
 		case <-ended:
@@ -438,7 +439,7 @@ func (a *Applier) chain(ctx context.Context, at [2]int, end uint64) {
 		if err != nil {
 			if ctx.Err() == nil {
 				a.cfg.Log.Warn("could not apply events to the replicas; retrying", "origin", at[0], "slot", at[1], "err", err)
-				clock.Wait(ctx, 500*time.Millisecond)
+				delay.Wait(ctx, 500*time.Millisecond)
 			}
 			return
 		}
@@ -471,7 +472,7 @@ func (a *Applier) chain(ctx context.Context, at [2]int, end uint64) {
 			continue // A failing effect must not slow down the backlog behind it.
 		}
 		a.waiting.Add(1)
-		clock.Wait(ctx, min(time.Duration(tries)*50*time.Millisecond, backOffMax))
+		delay.Wait(ctx, min(time.Duration(tries)*50*time.Millisecond, backOffMax))
 		a.waiting.Add(-1)
 	}
 }
@@ -537,7 +538,7 @@ func (a *Applier) round(ctx context.Context, w *work) (progress bool, err error)
 		}
 	}
 	if mutant.On(mutant.WatermarkTooEarly) && a.noteOf(w, w.read) {
-		clock.Wait(ctx, mutant.ApplyDelay)
+		delay.Wait(ctx, mutant.ApplyDelay)
 	}
 	if len(w.window) <= smallWindow {
 		release()

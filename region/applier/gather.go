@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/clock"
+	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
@@ -17,7 +18,7 @@ const gatherRounds = 5
 func (a *Applier) gather(ctx context.Context) {
 	until := time.Now().Add(clock.UntilTick(gatherRounds * a.cfg.Every))
 	for ctx.Err() == nil && time.Now().Before(until) && a.traffic.IsSteady(time.Now()) && !anyMoves(a.cfg.Owners()) {
-		clock.Wait(ctx, min(time.Until(until), clock.UntilTick(a.cfg.Every)))
+		delay.Wait(ctx, min(time.Until(until), clock.UntilTick(a.cfg.Every)))
 	}
 }
 

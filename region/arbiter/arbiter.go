@@ -24,7 +24,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
+	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/slot"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -155,7 +155,7 @@ func (a *Arbiter) settle(ctx context.Context, txn func(clientv3.Txn) clientv3.Tx
 			return nil, fmt.Errorf("%w (last attempt: %w)", context.Cause(ctx), err)
 		}
 		a.log.Debug("the arbiter did not answer; asking again", "err", err)
-		if !clock.Wait(ctx, pause) {
+		if !delay.Wait(ctx, pause) {
 			return nil, fmt.Errorf("%w (last attempt: %w)", context.Cause(ctx), err)
 		}
 	}

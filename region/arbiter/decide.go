@@ -11,7 +11,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
+	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
@@ -324,7 +324,7 @@ func (a *Arbiter) unlessDecided(ctx context.Context, d Decision, writes ...clien
 }
 
 func (a *Arbiter) pause(ctx context.Context) {
-	clock.Wait(ctx, 300*time.Millisecond)
+	delay.Wait(ctx, 300*time.Millisecond)
 }
 
 // Certain says that after err nothing was written by the call that returned it.

@@ -19,7 +19,7 @@ import (
 
 	"go.etcd.io/etcd/server/v3/embed"
 
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
+	"github.com/lockstep-tx/lockstep/region/delay"
 )
 
 // This file decides how a member with Member.Survive starts on a blank disk.
@@ -105,7 +105,7 @@ func (n *newcomer) retry(ctx context.Context, waiting string, step func(context.
 			last = err.Error()
 			n.log.Warn(waiting, "err", err, "runbook", "docs/runbooks/arbiter-lost.md")
 		}
-		if !clock.Wait(ctx, 500*time.Millisecond) {
+		if !delay.Wait(ctx, 500*time.Millisecond) {
 			return fmt.Errorf("%s: %w", waiting, errors.Join(err, context.Cause(ctx)))
 		}
 	}

@@ -5,7 +5,7 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
+	"github.com/lockstep-tx/lockstep/region/delay"
 )
 
 // AvoidLeading passes the leadership on until ctx ends. It is for a member at a site without coordinators, because the leader's
@@ -13,7 +13,7 @@ import (
 func (r *Running) AvoidLeading(ctx context.Context, period time.Duration, log *slog.Logger) {
 	server := r.etcd.Server
 	for seenTerm := uint64(0); ; seenTerm = server.Term() {
-		if !clock.Wait(ctx, period) {
+		if !delay.Wait(ctx, period) {
 			return
 		}
 		if server.Term() != seenTerm { // A failover may follow an election, and must not be disturbed.

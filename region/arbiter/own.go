@@ -13,6 +13,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/lockstep-tx/lockstep/coordinator/clock"
+	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
@@ -223,7 +224,7 @@ func (a *Arbiter) Follow(ctx context.Context, each func(*slot.Map), heard func()
 	for ctx.Err() == nil {
 		if err := a.follow(ctx, each, heard); err != nil && ctx.Err() == nil {
 			a.log.Warn("cannot watch slot owners in the arbiter; using the last known owners", "err", err)
-			clock.Wait(ctx, 500*time.Millisecond)
+			delay.Wait(ctx, 500*time.Millisecond)
 		}
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/clock"
+	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
@@ -73,7 +74,7 @@ func (p *Publisher) poll(ctx context.Context) {
 // awaitPoll waits for the next round, and returns false if ctx has ended. took is the duration of the last search.
 func (p *Publisher) awaitPoll(ctx context.Context, took time.Duration) bool {
 	if p.searchLimit == 0 || p.searchesOften() {
-		clock.Wait(ctx, pollInterval(p.cfg.Poll, took))
+		delay.Wait(ctx, pollInterval(p.cfg.Poll, took))
 		return ctx.Err() == nil
 	}
 	select {

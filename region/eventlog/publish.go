@@ -12,6 +12,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/record"
+	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
@@ -236,7 +237,7 @@ func (p *Publisher) publish(ctx context.Context, t *part) {
 			if fails == 1 || fails%20 == 0 {
 				p.cfg.Log.Warn("events could not be published; they wait in the journal", "partition", t.n, "attempt", fails, "err", err)
 			}
-			clock.Wait(ctx, min(100*time.Millisecond<<min(fails-1, 4), time.Second))
+			delay.Wait(ctx, min(100*time.Millisecond<<min(fails-1, 4), time.Second))
 			continue
 		case err == nil:
 			fails = 0
@@ -286,7 +287,7 @@ func (p *Publisher) keep(ctx context.Context) {
 		} else if n%30 == 0 && ctx.Err() == nil {
 			p.cfg.Log.Warn("the topic could not be looked at or made", "attempt", n+1, "err", err)
 		}
-		clock.Wait(ctx, time.Second)
+		delay.Wait(ctx, time.Second)
 	}
 }
 

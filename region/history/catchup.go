@@ -9,7 +9,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
+	"github.com/lockstep-tx/lockstep/region/delay"
 )
 
 // The windows of postings, in barrier rows: from a few seconds of traffic to about a minute. The first fits into one page.
@@ -236,7 +236,7 @@ func (r *reconciliation) reconcile(ctx context.Context, ids []string) error {
 				}
 			}
 		}
-		if err := clock.Sleep(ctx, retryPause); err != nil {
+		if err := delay.Sleep(ctx, retryPause); err != nil {
 			return err
 		}
 	}

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
+	"github.com/lockstep-tx/lockstep/region/delay"
 )
 
 // This file completes one account. Its work grows with that account's postings, and no other account waits for it.
@@ -86,7 +86,7 @@ func (c CatchUp) unblock(ctx context.Context, id string) error {
 		if !difference.Ahead || attempt == attempts {
 			return fmt.Errorf("%w: %s", errDiffers, difference.Cause)
 		}
-		if err := clock.Sleep(ctx, time.Duration(attempt)*time.Second/2); err != nil {
+		if err := delay.Sleep(ctx, time.Duration(attempt)*time.Second/2); err != nil {
 			return err
 		}
 	}

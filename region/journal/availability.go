@@ -11,6 +11,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
+	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
@@ -105,7 +106,7 @@ func (j *Journal) watch(ctx context.Context, db *database) {
 		if db.gate.err() != nil {
 			pause = reprobeEvery
 		}
-		if !clock.Wait(ctx, pause) {
+		if !delay.Wait(ctx, pause) {
 			return
 		}
 		id := j.pairedID.Load()

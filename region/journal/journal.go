@@ -26,11 +26,11 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
 	"github.com/lockstep-tx/lockstep/region/batching"
+	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
@@ -263,7 +263,7 @@ func (j *database) retry(ctx context.Context, work func(attempt int) error) erro
 			return err
 		}
 		pause := min(2*time.Millisecond<<attempt, 250*time.Millisecond)
-		if !clock.Wait(ctx, pause/2+rand.N(pause)) {
+		if !delay.Wait(ctx, pause/2+rand.N(pause)) {
 			return context.Cause(ctx)
 		}
 	}

@@ -13,7 +13,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
+	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/protocol"
 	"github.com/lockstep-tx/lockstep/region/registry"
 	"github.com/lockstep-tx/lockstep/region/survival"
@@ -46,7 +46,7 @@ func (p *Place) runConfirmations(ctx context.Context, participant string, active
 	for failing := false; ctx.Err() == nil; {
 		part := p.registry.Table().Named(participant)
 		if !p.relays(part) || !p.mayBeStrict(participant) || !active() {
-			clock.Wait(ctx, relayRetry)
+			delay.Wait(ctx, relayRetry)
 			continue
 		}
 		began := time.Now()
@@ -58,9 +58,9 @@ func (p *Place) runConfirmations(ctx context.Context, participant string, active
 			p.cfg.Log.Warn("account openings and state changes cannot be confirmed; retrying", "participant", participant, "err", err)
 		}
 		if failing = err != nil; failing {
-			clock.Wait(ctx, relayRetry)
+			delay.Wait(ctx, relayRetry)
 		} else if confirmed == 0 {
-			clock.Wait(ctx, relayRetry/4-time.Since(began))
+			delay.Wait(ctx, relayRetry/4-time.Since(began))
 		}
 	}
 }

@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
+	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/protocol"
 	"github.com/lockstep-tx/lockstep/region/registry"
 	"github.com/lockstep-tx/lockstep/region/slot"
@@ -82,7 +82,7 @@ func (p *Place) runRelay(ctx context.Context, r relay, active func() bool) {
 		part := p.registry.Table().Named(r.participant)
 		if !p.relays(part) || !isHTTP(part.Endpoints[r.to]) || !active() {
 			p.undelivered.Delete(r)
-			clock.Wait(ctx, relayRetry/4)
+			delay.Wait(ctx, relayRetry/4)
 			continue
 		}
 		began := time.Now()
@@ -99,9 +99,9 @@ func (p *Place) runRelay(ctx context.Context, r relay, active func() bool) {
 			p.cfg.Log.Warn("account openings and state changes are not being replicated; retrying", "participant", part.Name, "to", r.to, "err", err)
 		}
 		if failing = err != nil; failing {
-			clock.Wait(ctx, relayRetry)
+			delay.Wait(ctx, relayRetry)
 		} else if pass.delivered == 0 {
-			clock.Wait(ctx, relayRetry/4-time.Since(began)) // An idle participant has already held the request for longer.
+			delay.Wait(ctx, relayRetry/4-time.Since(began)) // An idle participant has already held the request for longer.
 		}
 	}
 }

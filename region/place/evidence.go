@@ -14,6 +14,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
+	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/protocol"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
@@ -38,7 +39,7 @@ func (p *Place) MarkAltered(ctx context.Context, runner *engine.Runner, isAltere
 
 func (p *Place) watchWithheld(ctx context.Context, check func() error) {
 	for {
-		if !clock.Wait(ctx, clock.UntilTick(time.Second)) {
+		if !delay.Wait(ctx, clock.UntilTick(time.Second)) {
 			return
 		}
 		if err := check(); err != nil && ctx.Err() == nil {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
+	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/history"
 	"github.com/lockstep-tx/lockstep/region/registry"
 	"github.com/lockstep-tx/lockstep/region/slot"
@@ -28,7 +29,7 @@ const (
 func (p *Place) repairAdoptions(ctx context.Context) {
 	var retryAt time.Time
 	for pause := time.Second; ; {
-		if !clock.Wait(ctx, clock.UntilTick(time.Second)) {
+		if !delay.Wait(ctx, clock.UntilTick(time.Second)) {
 			return
 		}
 		if p.adopted.Swap(false) {

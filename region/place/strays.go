@@ -10,9 +10,9 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
+	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/failover/recovery"
 	"github.com/lockstep-tx/lockstep/region/protocol"
 	"github.com/lockstep-tx/lockstep/region/registry"
@@ -98,7 +98,7 @@ func (p *Place) ReleaseStrays(ctx context.Context, mine func(n int) bool, do fun
 	sweep := straySweep{Place: p, do: do}
 	var listedAt time.Time
 	for !p.cfg.SkipCommitChecks {
-		if !clock.Wait(ctx, straysEvery) {
+		if !delay.Wait(ctx, straysEvery) {
 			return
 		}
 		owners, table := p.owners.Load(), p.registry.Table()

@@ -12,6 +12,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
 	"github.com/lockstep-tx/lockstep/region/arbiter"
+	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
@@ -48,7 +49,7 @@ func (p *Place) recordHandBack(ctx context.Context, m engine.Move) error {
 // AbortUnbegun aborts those of this process's rebuilt transactions that a complete hand-back has left in doubt, until ctx ends.
 func (p *Place) AbortUnbegun(ctx context.Context, runner *engine.Runner) {
 	for {
-		if !clock.Wait(ctx, clock.UntilTick(time.Second)) {
+		if !delay.Wait(ctx, clock.UntilTick(time.Second)) {
 			return
 		}
 		rebuilt, err := runner.RebuiltInDoubt(ctx)

@@ -9,8 +9,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/region/arbiter"
+	"github.com/lockstep-tx/lockstep/region/delay"
 )
 
 // table is where the participants are in the arbiter.
@@ -111,7 +111,7 @@ func (r *Registry) Run(ctx context.Context) {
 				return
 			}
 			r.log.Warn("could not read the participants; using the last known list", "err", err)
-			clock.Wait(ctx, time.Second)
+			delay.Wait(ctx, time.Second)
 		}
 	})
 }

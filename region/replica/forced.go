@@ -7,8 +7,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/record"
+	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/eventlog"
 	"github.com/lockstep-tx/lockstep/region/journal"
 	"github.com/lockstep-tx/lockstep/region/slot"
@@ -196,7 +196,7 @@ func (s *Service) reach(ctx context.Context, o *origin) {
 // awaitOwners waits until changed is closed, or for reachEvery if it is nil.
 func awaitOwners(ctx context.Context, changed <-chan struct{}) {
 	if changed == nil {
-		clock.Wait(ctx, reachEvery)
+		delay.Wait(ctx, reachEvery)
 		return
 	}
 	select {
@@ -268,7 +268,7 @@ func (s *Service) reachSlot(ctx context.Context, o *origin, n int, seal *slot.Se
 		case res.Unsure != nil:
 			return res.Unsure
 		default: // the seals of a frozen chain are asked for the second time that it is met
-			clock.Wait(ctx, waitEvery)
+			delay.Wait(ctx, waitEvery)
 			if ctx.Err() != nil {
 				return ctx.Err()
 			}

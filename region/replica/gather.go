@@ -7,6 +7,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/record"
+	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/eventlog"
 )
 
@@ -53,6 +54,6 @@ func isUrgent(m eventlog.Message) bool {
 // Safety does not depend on it: an event that comes later is a divergence, like one that was still in flight.
 func (o *origin) awaitGathered(ctx context.Context) {
 	if o.traffic.IsSteady(time.Now()) {
-		clock.Wait(ctx, clock.UntilTick(gatherEvery)+gatheredWrite)
+		delay.Wait(ctx, clock.UntilTick(gatherEvery)+gatheredWrite)
 	}
 }

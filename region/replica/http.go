@@ -15,6 +15,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/record"
+	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/eventlog"
 	"github.com/lockstep-tx/lockstep/region/journal"
 	"github.com/lockstep-tx/lockstep/region/slot"
@@ -229,7 +230,7 @@ func (s *Service) getFrom(ctx context.Context, o *origin, address string) ([]byt
 
 // ask learns every second how far a peer is: its own heads, and what it has of ours.
 func (s *Service) ask(ctx context.Context, o *origin) {
-	for ; ctx.Err() == nil; clock.Wait(ctx, clock.UntilTick(time.Second)) {
+	for ; ctx.Err() == nil; delay.Wait(ctx, clock.UntilTick(time.Second)) {
 		b, err := s.get(ctx, o, "/v1/region/heads")
 		var a *answer
 		if err == nil {

@@ -8,8 +8,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/record"
+	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/eventlog"
 	"github.com/lockstep-tx/lockstep/region/format"
 	"github.com/lockstep-tx/lockstep/region/journal"
@@ -89,7 +89,7 @@ func (s *Service) pullInto(ctx context.Context, o *origin, part int, into *journ
 	for ctx.Err() == nil {
 		if !s.cfg.Mine(part) {
 			o.noteRead(part, nil)
-			clock.Wait(ctx, 500*time.Millisecond)
+			delay.Wait(ctx, 500*time.Millisecond)
 			continue
 		}
 		p := &puller{s: s, o: o, part: part, into: into, lanes: map[int]*lane{}, offset: -1}
@@ -111,7 +111,7 @@ func (s *Service) pullInto(ctx context.Context, o *origin, part int, into *journ
 				s.log.Warn("a partition of another region's events cannot be read or applied", "origin", o.peer.Name, "partition", part, "attempt", fails, "err", err)
 			}
 			report(false, err)
-			clock.Wait(ctx, min(100*time.Millisecond<<min(fails-1, 5), 2*time.Second))
+			delay.Wait(ctx, min(100*time.Millisecond<<min(fails-1, 5), 2*time.Second))
 		}
 	}
 }
@@ -208,7 +208,7 @@ func (p *puller) missed(ctx context.Context, err error) {
 	if p.away%20 == 0 {
 		p.s.log.Warn("a partition of another region's events cannot be read", "origin", p.o.peer.Name, "partition", p.part, "attempt", p.away+1, "err", err)
 	}
-	clock.Wait(ctx, min(100*time.Millisecond<<min(p.away, 4), time.Second))
+	delay.Wait(ctx, min(100*time.Millisecond<<min(p.away, 4), time.Second))
 	if p.away++; p.away == 1 {
 		p.since = time.Now()
 	}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/clock"
+	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/journal"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
@@ -31,7 +32,7 @@ func (s *Service) refresh(ctx context.Context) {
 		if err := s.Refresh(ctx); err != nil && ctx.Err() == nil {
 			s.log.Warn("the watermarks could not be read", "err", err)
 		}
-		clock.Wait(ctx, clock.UntilTick(time.Second))
+		delay.Wait(ctx, clock.UntilTick(time.Second))
 	}
 }
 

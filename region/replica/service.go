@@ -26,9 +26,9 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/record"
+	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/eventlog"
 	"github.com/lockstep-tx/lockstep/region/journal"
 	"github.com/lockstep-tx/lockstep/region/slot"
@@ -281,7 +281,7 @@ func (s *Service) again(ctx context.Context, what string, work func(context.Cont
 		if ctx.Err() == nil && n%20 == 0 {
 			s.log.Error("replication waits", "to", what, "attempt", n+1, "err", err)
 		}
-		clock.Wait(ctx, min(200*time.Millisecond<<min(n, 5), 5*time.Second))
+		delay.Wait(ctx, min(200*time.Millisecond<<min(n, 5), 5*time.Second))
 	}
 	return false
 }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/clock"
+	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
@@ -15,7 +16,7 @@ const sealsTimeout = 10 * time.Second
 
 func (s *Service) followSeals(ctx context.Context, o *origin) {
 	var known *slot.Map
-	for ; ctx.Err() == nil; clock.Wait(ctx, clock.UntilTick(time.Second)) {
+	for ; ctx.Err() == nil; delay.Wait(ctx, clock.UntilTick(time.Second)) {
 		owners := s.cfg.Owners()
 		if isSilent := o.patience() == 0 && time.Since(o.started) > quiet; !isSilent || owners == nil || owners == known {
 			continue

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
+	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/eventlog"
 )
 
@@ -51,7 +51,7 @@ func (s *Service) askEach(ctx context.Context, o *origin) {
 	if len(o.peer.AdminURLs) < 2 {
 		return
 	}
-	for ; ctx.Err() == nil; clock.Wait(ctx, eachEvery) {
+	for ; ctx.Err() == nil; delay.Wait(ctx, eachEvery) {
 		for _, address := range o.peer.AdminURLs {
 			b, err := s.getFrom(ctx, o, address+"/v1/region/heads")
 			var a *answer

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
+	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/eventlog"
 )
 
@@ -79,7 +79,7 @@ func TestTheExposureIsTheSumOfTheCoordinators(t *testing.T) {
 		if x, err := west.service.Exposure(east.name); err != nil || x.Open != 12 || x.Unpublished != 3 {
 			t.Fatal(x, err)
 		}
-		clock.Wait(context.Background(), 100*time.Millisecond)
+		delay.Wait(context.Background(), 100*time.Millisecond)
 	}
 }
 

@@ -12,7 +12,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/lockstep-tx/lockstep/coordinator/bench/stats"
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
+	"github.com/lockstep-tx/lockstep/region/delay"
 )
 
 // OperationLimit bounds one operation with all of its retries.
@@ -153,7 +153,7 @@ func (w Window) String() string {
 
 // Sleep waits for d, or returns the context's error.
 func Sleep(ctx context.Context, d time.Duration) error {
-	if !clock.Wait(ctx, d) {
+	if !delay.Wait(ctx, d) {
 		return ctx.Err()
 	}
 	return nil

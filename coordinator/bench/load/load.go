@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/bench/stats"
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
+	"github.com/lockstep-tx/lockstep/region/delay"
 )
 
 const (
@@ -99,12 +99,12 @@ func Run(ctx context.Context, d Driver, p Plan, mark Mark) (Result, error) {
 		})
 	}
 
-	clock.Wait(ctx, p.WarmUp)
+	delay.Wait(ctx, p.WarmUp)
 	mark("begin")
 	began := time.Now()
 	phase.Store(measuring)
 	if p.Duration > 0 {
-		clock.Wait(ctx, p.Duration)
+		delay.Wait(ctx, p.Duration)
 	} else {
 		select {
 		case <-counted:

@@ -10,8 +10,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/deploy/local/web"
+	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
@@ -126,7 +126,7 @@ func (b *Bed) left(ctx context.Context, p Protocol, limit time.Duration) (int, e
 	if err != nil {
 		return 0, err
 	}
-	clock.Wait(ctx, 5*every) // InnoDB keeps what it last said of its transactions for 100 ms
+	delay.Wait(ctx, 5*every) // InnoDB keeps what it last said of its transactions for 100 ms
 	lost, err := b.orphans(ctx)
 	return len(held) + lost, err
 }
@@ -162,7 +162,7 @@ func (b *Bed) settled(ctx context.Context, p Protocol, limit time.Duration) ([]s
 		if err != nil || len(held) == 0 || time.Now().After(deadline) {
 			return held, err
 		}
-		if !clock.Wait(ctx, every) {
+		if !delay.Wait(ctx, every) {
 			return held, context.Cause(ctx)
 		}
 	}
@@ -232,7 +232,7 @@ func (b *Bed) rollBackAll(ctx context.Context) error {
 		if err = errors.Join(errs...); err == nil || time.Now().After(deadline) {
 			return err
 		}
-		clock.Wait(ctx, every) // its session may be about to end
+		delay.Wait(ctx, every) // its session may be about to end
 	}
 }
 

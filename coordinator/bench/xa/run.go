@@ -15,7 +15,7 @@ import (
 	"github.com/go-resty/resty/v2"
 
 	"github.com/lockstep-tx/lockstep/coordinator/bench/stats"
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
+	"github.com/lockstep-tx/lockstep/region/delay"
 )
 
 // Plan says what a bed goes through.
@@ -199,7 +199,7 @@ func (c *clients) window(from, to time.Time) (ph Phase) {
 
 func (r *runner) phase(ctx context.Context, window time.Duration, hanging int) (Phase, error) {
 	c := r.clients()
-	clock.Wait(ctx, r.plan.WarmUp)
+	delay.Wait(ctx, r.plan.WarmUp)
 	var hangs sync.WaitGroup
 	hung := make([]error, hanging)
 	began := time.Now()
@@ -210,7 +210,7 @@ func (r *runner) phase(ctx context.Context, window time.Duration, hanging int) (
 	var seen Seen
 	var watchErr error
 	go func() { defer close(watched); seen, watchErr = r.bed.watch(ctx, r.protocol, stop) }()
-	clock.Wait(ctx, window)
+	delay.Wait(ctx, window)
 	ended := time.Now()
 	// What hangs or waits is looked at to its end; the payments are those of the window.
 	err := c.drained(ctx, r.plan.timeout()+time.Minute)
@@ -234,10 +234,10 @@ func (r *runner) phase(ctx context.Context, window time.Duration, hanging int) (
 // gone kills the coordinator under load, looks, and lets it come back.
 func (r *runner) gone(ctx context.Context) (g Gone, err error) {
 	c := r.clients()
-	clock.Wait(ctx, r.plan.WarmUp+time.Second)
+	delay.Wait(ctx, r.plan.WarmUp+time.Second)
 	r.coordinator.Kill()
 	c.stop.Store(true)
-	clock.Wait(ctx, 2*time.Second) // for calls that were on their way
+	delay.Wait(ctx, 2*time.Second) // for calls that were on their way
 	held, err := r.bed.Held(ctx, r.protocol)
 	if err != nil {
 		return g, err

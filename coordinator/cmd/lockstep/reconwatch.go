@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/control/recon"
+	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/reconcile/channelfile"
 	"github.com/lockstep-tx/lockstep/region/reconcile/dayend"
 )
@@ -36,7 +36,7 @@ func (c *reconWatchCmd) Run(e *env) error {
 			if err != nil {
 				fmt.Fprintln(e.err, "lockstep recon watch:", shown(err.Error()))
 			}
-			if !clock.Wait(e.ctx, c.Every) {
+			if !delay.Wait(e.ctx, c.Every) {
 				return nil
 			}
 			if now, err := c.load(e); err == nil { // what was put right holds for the next look

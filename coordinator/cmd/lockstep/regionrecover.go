@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/control"
+	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
@@ -88,7 +88,7 @@ func (c *regionWatchCmd) recoverOnReturn(e *env, o *opened) error {
 		} else if time.Since(lastDown) >= c.DeadFor {
 			break
 		}
-		if !clock.Wait(e.ctx, c.Every) {
+		if !delay.Wait(e.ctx, c.Every) {
 			return context.Cause(e.ctx)
 		}
 	}

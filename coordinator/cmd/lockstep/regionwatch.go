@@ -12,8 +12,8 @@ import (
 
 	"github.com/alecthomas/kong"
 
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/control"
+	"github.com/lockstep-tx/lockstep/region/delay"
 )
 
 // regionWatchCmd looks whether a region is dead, from here and from the other regions. By itself it does nothing about it.
@@ -92,7 +92,7 @@ func (c *regionWatchCmd) run(e *env, o *opened) error {
 			fmt.Fprintf(e.out, "%s: %s\n", c.From, why)
 		}
 		said = why
-		if !clock.Wait(e.ctx, c.Every) {
+		if !delay.Wait(e.ctx, c.Every) {
 			return context.Cause(e.ctx)
 		}
 	}

@@ -19,6 +19,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/internal/identity"
 	"github.com/lockstep-tx/lockstep/coordinator/store/etcdstore"
 	"github.com/lockstep-tx/lockstep/region/arbiter"
+	"github.com/lockstep-tx/lockstep/region/delay"
 )
 
 // This file decides whether a coordinator is confined.
@@ -191,7 +192,7 @@ func (m *Member) Run(ctx context.Context) {
 		if err := m.follow(ctx); err != nil { // Status reports an etcd or an arbiter that does not answer.
 			m.Log.Debug("could not check whether the deployment is confined", "err", err)
 		}
-		if !clock.Wait(ctx, clock.UntilTick(followEvery)) {
+		if !delay.Wait(ctx, clock.UntilTick(followEvery)) {
 			return
 		}
 	}

@@ -15,10 +15,10 @@ import (
 	"sync"
 	"time"
 
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/text"
+	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/failover"
 	"github.com/lockstep-tx/lockstep/region/place"
 	"github.com/lockstep-tx/lockstep/region/protocol"
@@ -100,7 +100,7 @@ func (s Accounts) checkAccounts(ctx context.Context, region string, owners *slot
 	deadline, query := time.Now().Add(wait), url.Values{}
 	causes := s.unadopted(ctx, region, owners, slots)
 	for len(causes) > 0 && time.Now().Before(deadline) {
-		if err := clock.Sleep(ctx, 100*time.Millisecond); err != nil {
+		if err := delay.Sleep(ctx, 100*time.Millisecond); err != nil {
 			return err
 		}
 		causes = s.unadopted(ctx, region, owners, slices.Sorted(maps.Keys(causes)))
@@ -133,7 +133,7 @@ func (s Accounts) checkAccounts(ctx context.Context, region string, owners *slot
 		if time.Now().After(deadline) {
 			return errors.Join(unadopted, err, fmt.Errorf("unusable accounts in %s: %s", region, AccountList(problems)))
 		}
-		if err := clock.Sleep(ctx, time.Second); err != nil {
+		if err := delay.Sleep(ctx, time.Second); err != nil {
 			return err
 		}
 	}

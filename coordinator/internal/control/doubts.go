@@ -12,10 +12,10 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/lockstep-tx/lockstep/coordinator/api/admin"
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/text"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
+	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/failover"
 )
 
@@ -65,7 +65,7 @@ func (s Moves) awaitRecords(ctx context.Context, region string, wait time.Durati
 		if err = s.checkRecords(ctx, region, gids); err == nil || time.Now().After(deadline) {
 			return err
 		}
-		if err := clock.Sleep(ctx, 500*time.Millisecond); err != nil {
+		if err := delay.Sleep(ctx, 500*time.Millisecond); err != nil {
 			return err
 		}
 	}

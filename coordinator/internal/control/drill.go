@@ -9,7 +9,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
+	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/failover"
 	"github.com/lockstep-tx/lockstep/region/place"
 	"github.com/lockstep-tx/lockstep/region/replica"
@@ -108,7 +108,7 @@ func (s Failovers) MeasureDrill(ctx context.Context, a Actor, p *failover.Plan) 
 				taken[d.Gid] = true
 			}
 		}
-		if err := clock.Sleep(ctx, 200*time.Millisecond); err != nil {
+		if err := delay.Sleep(ctx, 200*time.Millisecond); err != nil {
 			return nil, err
 		}
 	}

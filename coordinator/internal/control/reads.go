@@ -7,10 +7,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/paths"
 	"github.com/lockstep-tx/lockstep/region/arbiter"
+	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/failover"
 	"github.com/lockstep-tx/lockstep/region/failover/conduct"
 	"github.com/lockstep-tx/lockstep/region/registry"
@@ -65,7 +65,7 @@ func (s deployment) await(ctx context.Context, wait time.Duration, progress func
 		case time.Since(since) > wait:
 			return fail(Incomplete, Action{Kind: ShowStatus}, "no progress for %v: %s; fix the cause and repeat the command", wait, state)
 		}
-		if err := clock.Sleep(ctx, time.Second); err != nil {
+		if err := delay.Sleep(ctx, time.Second); err != nil {
 			return err
 		}
 	}

@@ -9,9 +9,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/text"
 	"github.com/lockstep-tx/lockstep/region/arbiter"
+	"github.com/lockstep-tx/lockstep/region/delay"
 )
 
 // RecoverRequest takes a failed region back to normal.
@@ -193,7 +193,7 @@ func (r *RecoveryRun) retry(ctx context.Context, limit time.Duration, check func
 			last = err.Error()
 			r.progress("waiting: " + text.Shorten(last, 300))
 		}
-		if stopped := clock.Sleep(ctx, time.Second); stopped != nil {
+		if stopped := delay.Sleep(ctx, time.Second); stopped != nil {
 			return errors.Join(err, stopped)
 		}
 	}

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
+	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/reconcile"
 	"github.com/lockstep-tx/lockstep/region/replica"
 )
@@ -63,7 +63,7 @@ func (r *RecoveryRun) compare(ctx context.Context) error {
 		if err := r.repair(ctx, unresolved); err != nil {
 			return err
 		}
-		if err := clock.Sleep(ctx, time.Second); err != nil {
+		if err := delay.Sleep(ctx, time.Second); err != nil {
 			return err
 		}
 	}

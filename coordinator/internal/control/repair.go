@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/text"
+	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/reconcile"
 )
 
@@ -133,7 +133,7 @@ func (s Drift) repairGroup(ctx context.Context, a Actor, r *reconcile.Reconciler
 		if tried = append(tried, f); f.Status == reconcile.Repaired {
 			repaired++
 		}
-		if clock.Sleep(ctx, pause) != nil || ctx.Err() != nil {
+		if delay.Sleep(ctx, pause) != nil || ctx.Err() != nil {
 			break
 		}
 	}

@@ -9,8 +9,8 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
+	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/failover"
 	"github.com/lockstep-tx/lockstep/region/history"
 	"github.com/lockstep-tx/lockstep/region/slot"
@@ -64,7 +64,7 @@ func (op *Operation) awaitTarget(ctx context.Context, patience time.Duration, ch
 		if polls == pollsBeforeReport {
 			op.tell("the next batch waits: %v", err)
 		}
-		if time.Since(began) > patience || clock.Sleep(ctx, poll) != nil {
+		if time.Since(began) > patience || delay.Sleep(ctx, poll) != nil {
 			return fmt.Errorf("the next batch has waited %v: %w", time.Since(began).Round(time.Second), err)
 		}
 	}
@@ -128,7 +128,7 @@ func (op *Operation) prepareReplicas(ctx context.Context, r *failover.Run, slots
 			op.tell("continuing without that, which lengthens the pause")
 			return nil
 		}
-		if time.Since(firstFailure).Milliseconds() > failover.AttemptsMax*r.Plan.DeadlineMillis || clock.Sleep(ctx, 250*time.Millisecond) != nil {
+		if time.Since(firstFailure).Milliseconds() > failover.AttemptsMax*r.Plan.DeadlineMillis || delay.Sleep(ctx, 250*time.Millisecond) != nil {
 			return err
 		}
 	}

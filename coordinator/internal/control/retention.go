@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/api/admin"
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/text"
+	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/history"
 	"github.com/lockstep-tx/lockstep/region/slot"
 	"github.com/lockstep-tx/lockstep/region/survival"
@@ -52,7 +52,7 @@ func (r *Retention) Run(ctx context.Context) {
 		interval = min(interval, max(r.Keep/4, time.Second))
 	}
 	due, wasActive, paused := time.Now().Add(interval), false, ""
-	for clock.Sleep(ctx, min(interval, pausedInterval)) == nil {
+	for delay.Sleep(ctx, min(interval, pausedInterval)) == nil {
 		active := r.Active()
 		if active && !wasActive {
 			paused = r.storedPause(ctx)

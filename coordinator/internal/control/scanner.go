@@ -14,9 +14,9 @@ import (
 	"go.etcd.io/etcd/client/v3/concurrency"
 
 	"github.com/lockstep-tx/lockstep/coordinator/auth"
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/text"
 	"github.com/lockstep-tx/lockstep/region/arbiter"
+	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/reconcile"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
@@ -161,7 +161,7 @@ const (
 
 // Run stands for election until ctx ends. It waits one Interval first, so that a starting deployment is not reported as incomplete.
 func (sc *Scanner) Run(ctx context.Context) {
-	for wait := sc.Interval; clock.Sleep(ctx, wait) == nil; wait = min(sc.Interval, electionTTLSeconds*time.Second) {
+	for wait := sc.Interval; delay.Sleep(ctx, wait) == nil; wait = min(sc.Interval, electionTTLSeconds*time.Second) {
 		if sc.isOutdated() {
 			continue
 		}
@@ -194,7 +194,7 @@ func (sc *Scanner) lead(ctx context.Context) (err error) {
 		} else if !errors.Is(err, concurrency.ErrLocked) {
 			return err
 		}
-		if err := clock.Sleep(ctx, min(sc.Interval, electionTTLSeconds*time.Second)); err != nil {
+		if err := delay.Sleep(ctx, min(sc.Interval, electionTTLSeconds*time.Second)); err != nil {
 			return err
 		}
 	}
@@ -236,7 +236,7 @@ func (sc *Scanner) awaitCalm(ctx context.Context, paused func()) error {
 			last = now
 			since = time.Now()
 		}
-		if err := clock.Sleep(ctx, 250*time.Millisecond); err != nil {
+		if err := delay.Sleep(ctx, 250*time.Millisecond); err != nil {
 			return err
 		}
 	}
@@ -292,7 +292,7 @@ func (sc *Scanner) scanWhileSettled(ctx context.Context, unrecovered map[int]boo
 	}
 	go func() {
 		defer cancel()
-		for clock.Sleep(ctx, 250*time.Millisecond) == nil && sc.Service().File == s.File && slices.Equal(sc.NotCurrent(), leftOut) {
+		for delay.Sleep(ctx, 250*time.Millisecond) == nil && sc.Service().File == s.File && slices.Equal(sc.NotCurrent(), leftOut) {
 			if owners := sc.Owners(); moving(owners) || !maps.Equal(owners.Unrecovered(), unrecovered) {
 				return
 			}

@@ -13,10 +13,10 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/api/admin"
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/settlement"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/text"
+	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
@@ -95,7 +95,7 @@ func (r *settleRun) run(ctx context.Context) error {
 		if err == nil || r.DryRun || !progress && time.Now().After(deadline) || errors.Is(err, settlement.ErrManual) {
 			return err
 		}
-		if stopped := clock.Sleep(ctx, settlePause); stopped != nil {
+		if stopped := delay.Sleep(ctx, settlePause); stopped != nil {
 			return errors.Join(err, stopped)
 		}
 	}

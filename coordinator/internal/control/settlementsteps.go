@@ -10,10 +10,10 @@ import (
 	"slices"
 
 	"github.com/lockstep-tx/lockstep/coordinator/api/admin"
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/settlement"
+	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/replica"
 )
 
@@ -56,7 +56,7 @@ func (s Recovery) finishAbort(ctx context.Context, d *Divergent) error {
 		for _, base := range s.Regions.Addresses(d.Owner) {
 			err = errors.Join(err, s.Regions.CallAt(ctx, base, http.MethodPost, withGid(settlement.WaivePath, d.Gid), &settlement.Result{}))
 		}
-		if !clock.Wait(ctx, settlePause) {
+		if !delay.Wait(ctx, settlePause) {
 			return errors.Join(fmt.Errorf("it still has pending cancels in %s", d.Owner), err)
 		}
 	}

@@ -11,12 +11,12 @@ import (
 	"sync"
 	"time"
 
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/health"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/paths"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/text"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/witness"
+	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/failover"
 	"github.com/lockstep-tx/lockstep/region/place"
 	"github.com/lockstep-tx/lockstep/region/replica"
@@ -198,7 +198,7 @@ func (s Monitor) settledRegions(ctx context.Context, read regionReader, waived [
 		if err != nil || !slices.ContainsFunc(regions, failing) || time.Now().After(deadline) {
 			return regions, owners, err
 		}
-		if err := clock.Sleep(ctx, 500*time.Millisecond); err != nil {
+		if err := delay.Sleep(ctx, 500*time.Millisecond); err != nil {
 			return nil, nil, err
 		}
 	}

@@ -9,8 +9,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
+	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/replica"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
@@ -118,7 +118,7 @@ func (s Monitor) awaitReplication(ctx context.Context, written map[int]uint64, f
 			}
 		}
 		check.OK, check.Text = arrived == len(written), fmt.Sprintf("%d of %d test transactions arrived%s", arrived, len(written), because(err))
-		if check.OK || clock.Sleep(ctx, 100*time.Millisecond) != nil {
+		if check.OK || delay.Sleep(ctx, 100*time.Millisecond) != nil {
 			return check
 		}
 	}

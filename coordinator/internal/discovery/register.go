@@ -6,7 +6,7 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
+	"github.com/lockstep-tx/lockstep/region/delay"
 )
 
 const (
@@ -50,7 +50,7 @@ func Register(ctx context.Context, at Target, in Instance, ready func() bool, lo
 			}
 			registered = err == nil
 		}
-		clock.Wait(ctx, renewEvery)
+		delay.Wait(ctx, renewEvery)
 	}
 	if err := errors.Join(attempt(r.remove), r.close()); err != nil {
 		log.Warn("could not remove the registration; it will expire", "err", err)

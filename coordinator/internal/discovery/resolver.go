@@ -12,7 +12,7 @@ import (
 
 	"google.golang.org/grpc/resolver"
 
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
+	"github.com/lockstep-tx/lockstep/region/delay"
 )
 
 const (
@@ -122,7 +122,7 @@ func (b builder) poll(ctx context.Context, source registry, conn resolver.Client
 			b.Log.Warn("a service lookup failed; using the last known instances", "service", b.target.Name, "instances", len(addresses), "err", err)
 		}
 		warned = err != nil
-		clock.Wait(ctx, pollEvery)
+		delay.Wait(ctx, pollEvery)
 	}
 }
 

@@ -12,7 +12,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
+	"github.com/lockstep-tx/lockstep/region/delay"
 )
 
 // CheckWritable verifies quorum, free space and write permission under prefix. It changes no key.
@@ -75,7 +75,7 @@ func Compact(ctx context.Context, cli *clientv3.Client, prefix, mode string, int
 		if c.leftToEtcd {
 			pause = historyLimit
 		}
-		if !clock.Wait(ctx, pause) {
+		if !delay.Wait(ctx, pause) {
 			return
 		}
 		if err := c.step(ctx); err != nil && ctx.Err() == nil {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/clock"
+	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/reconnect"
 )
 
@@ -75,7 +76,7 @@ func (m *Monitor) Run(ctx context.Context, grace time.Duration, log *slog.Logger
 		if err != nil {
 			pause = retryInterval
 		}
-		if !clock.Wait(ctx, pause) {
+		if !delay.Wait(ctx, pause) {
 			return
 		}
 	}

@@ -10,8 +10,8 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/store/etcdstore"
+	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/format"
 	"github.com/lockstep-tx/lockstep/region/journal"
 )
@@ -80,7 +80,7 @@ func (r replacer) run(ctx context.Context, j *journal.Journal, log *slog.Logger)
 		if !errors.Is(err, errRace) && !errors.Is(err, errCoordinatorsRun) {
 			return isReplaced, err
 		}
-		if !clock.Wait(ctx, stoppedPoll) {
+		if !delay.Wait(ctx, stoppedPoll) {
 			return false, err
 		}
 	}

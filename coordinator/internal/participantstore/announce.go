@@ -16,9 +16,9 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
 	"github.com/lockstep-tx/lockstep/coordinator/store/etcdstore"
+	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/slot"
 	"github.com/lockstep-tx/lockstep/region/storecheck"
 )
@@ -187,7 +187,7 @@ func (w *Witness) followAnnouncements(ctx context.Context) {
 				}
 			}
 		}
-		clock.Wait(ctx, checkEvery)
+		delay.Wait(ctx, checkEvery)
 	}
 }
 

@@ -13,6 +13,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
+	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/registry"
 	"github.com/lockstep-tx/lockstep/region/storecheck"
 )
@@ -205,7 +206,7 @@ func (w *Witness) followBindings(ctx context.Context) {
 				return
 			}
 			w.Log.Warn("could not read the participants' databases; using the last known ones", "err", err)
-			clock.Wait(ctx, time.Second)
+			delay.Wait(ctx, time.Second)
 		}
 	})
 }
@@ -213,7 +214,7 @@ func (w *Witness) followBindings(ctx context.Context) {
 // exchangePositions also covers what no transaction has stored, and regions that were unreachable during a challenge.
 func (w *Witness) exchangePositions(ctx context.Context) {
 	for {
-		if !clock.Wait(ctx, clock.UntilTick(consultEvery)) {
+		if !delay.Wait(ctx, clock.UntilTick(consultEvery)) {
 			return
 		}
 		if len(w.Bindings()) == 0 {

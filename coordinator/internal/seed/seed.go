@@ -15,8 +15,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
+	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/journal"
 	"github.com/lockstep-tx/lockstep/region/slot"
 	"github.com/lockstep-tx/lockstep/region/survival"
@@ -94,7 +94,7 @@ func (s *Service) awaitApplied(ctx context.Context, source string, goal journal.
 			return nil
 		}
 		s.report(fmt.Sprintf("waiting for %d events to reach the accounts in %s", missing, source))
-		if !clock.Wait(ctx, time.Second) {
+		if !delay.Wait(ctx, time.Second) {
 			return ctx.Err()
 		}
 	}

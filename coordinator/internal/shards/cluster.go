@@ -9,9 +9,9 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/store/etcdstore"
+	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
@@ -64,7 +64,7 @@ func (s *Store) monitor(ctx context.Context, c *cluster) {
 			s.log.Info("an etcd cluster is available again", "cluster", c.index)
 		}
 		failing = err != nil
-		if !clock.Wait(ctx, probeInterval) {
+		if !delay.Wait(ctx, probeInterval) {
 			return
 		}
 	}

@@ -11,12 +11,12 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/participantstore"
 	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
+	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/registry"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
@@ -165,7 +165,7 @@ func (r *recovery) await(ctx context.Context, what string, read func() (goal, re
 			return errors.New("slots have moved during the recovery, so it starts again")
 		}
 		r.report(fmt.Sprintf("waiting for %d events to reach %s", missing, what))
-		if err := clock.Sleep(ctx, 200*time.Millisecond); err != nil {
+		if err := delay.Sleep(ctx, 200*time.Millisecond); err != nil {
 			return err
 		}
 	}

@@ -11,8 +11,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/participantstore"
+	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/registry"
 	"github.com/lockstep-tx/lockstep/region/slot"
 	"github.com/lockstep-tx/lockstep/region/storecheck"
@@ -122,7 +122,7 @@ func (r *recovery) run(ctx context.Context) {
 			return
 		}
 		r.report("waiting: " + strings.ReplaceAll(err.Error(), "\n", "; "))
-		if clock.Sleep(ctx, time.Second) != nil {
+		if delay.Sleep(ctx, time.Second) != nil {
 			return
 		}
 	}

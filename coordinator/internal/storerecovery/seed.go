@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
+	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/registry"
 )
 
@@ -74,7 +74,7 @@ func (s *Service) copyDatabase(ctx context.Context, in Request, report func(step
 			return nil
 		}
 		report(in.Database + ": " + state.Step)
-		if err := clock.Sleep(ctx, 200*time.Millisecond); err != nil {
+		if err := delay.Sleep(ctx, 200*time.Millisecond); err != nil {
 			return err
 		}
 	}

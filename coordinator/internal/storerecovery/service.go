@@ -15,10 +15,10 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/journalguard"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/participantstore"
+	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/journal"
 	"github.com/lockstep-tx/lockstep/region/registry"
 	"github.com/lockstep-tx/lockstep/region/replica"
@@ -140,7 +140,7 @@ func (s *Service) Run(ctx context.Context) {
 	s.mu.Unlock()
 	defer s.wait()
 	started := map[participantstore.Site]*storecheck.Problem{}
-	for clock.Sleep(ctx, time.Second) == nil {
+	for delay.Sleep(ctx, time.Second) == nil {
 		for site, problem := range s.Witness.Problems() {
 			database, err := s.database(site.Database)
 			if err != nil || started[site] == problem || problem.Cause == storecheck.NewServer || !s.Leads() || s.isSeeding.Load() || !s.onlyReplicas(database, s.Place.Owners()) {

@@ -7,9 +7,9 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
+	"github.com/lockstep-tx/lockstep/region/delay"
 )
 
 // This file has the questions that every region must answer before a correction of a transaction counts.
@@ -24,7 +24,7 @@ func (s *Service) AwaitEndEverywhere(ctx context.Context, gid txn.Gid) error {
 			if isFinished {
 				break
 			}
-			if !clock.Wait(ctx, endPoll) {
+			if !delay.Wait(ctx, endPoll) {
 				return fmt.Errorf("region %s: %w", name, errors.Join(err, ctx.Err()))
 			}
 		}

@@ -6,8 +6,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
+	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/reconcile"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
@@ -56,7 +56,7 @@ func (s *Service) FollowReserved(ctx context.Context) {
 				pause = reservedTimeout
 			}
 		}
-		clock.Wait(ctx, pause)
+		delay.Wait(ctx, pause)
 	}
 }
 

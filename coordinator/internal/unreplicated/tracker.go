@@ -16,6 +16,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/store/etcdstore"
 	"github.com/lockstep-tx/lockstep/region/arbiter"
+	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/format"
 	"github.com/lockstep-tx/lockstep/region/journal"
 	"github.com/lockstep-tx/lockstep/region/slot"
@@ -78,7 +79,7 @@ func (t *Tracker) Run(ctx context.Context) {
 	defer loops.Wait()
 	every := func(what string, step func(context.Context, *slot.Map) error) {
 		for {
-			if !clock.Wait(ctx, clock.UntilTick(sampleEvery)) {
+			if !delay.Wait(ctx, clock.UntilTick(sampleEvery)) {
 				return
 			}
 			round, cancel := context.WithTimeout(ctx, roundTimeout)

@@ -12,12 +12,12 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/access"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/control"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/text"
 	"github.com/lockstep-tx/lockstep/region/arbiter"
+	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/place"
 	"github.com/lockstep-tx/lockstep/region/survival"
 )
@@ -296,7 +296,7 @@ func (w *Watcher) perform(ctx context.Context, action survival.Action, view surv
 		log.Error("an automatic step has failed; retrying", "err", err)
 		w.setProblem(strings.TrimSpace(string(action.Kind)+" "+action.Region) + ": " + text.Shorten(access.MaskURLs(err.Error()), 500))
 		if action.Kind != survival.Record && action.Kind != survival.TakeOver && action.Kind != survival.Promote {
-			clock.Wait(ctx, retryPause<<min(w.failures.Add(1)-1, 4))
+			delay.Wait(ctx, retryPause<<min(w.failures.Add(1)-1, 4))
 		}
 	}
 	return false

@@ -14,6 +14,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/region/arbiter"
+	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/journal"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
@@ -126,7 +127,7 @@ func (g *Guard) check(ctx context.Context) (*state, standing, error) {
 // Keep advances the turn until ctx ends, and returns a *Refusal if the stores must stop serving. An unreachable arbiter stops nothing.
 func (g *Guard) Keep(ctx context.Context) error {
 	for tick, failing := 1, false; ; tick++ {
-		if !clock.Wait(ctx, clock.UntilTick(turnEvery)) {
+		if !delay.Wait(ctx, clock.UntilTick(turnEvery)) {
 			return nil
 		}
 		if !g.committed.Load() && tick%idleTicks != 0 {

@@ -11,9 +11,9 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/store/etcdstore"
 	"github.com/lockstep-tx/lockstep/region/arbiter"
+	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/survival"
 )
 
@@ -121,7 +121,7 @@ func (g *Guard) Await(ctx context.Context, member, address string, refusal *Refu
 }
 
 func pause(ctx context.Context) {
-	clock.Wait(ctx, turnEvery/2)
+	delay.Wait(ctx, turnEvery/2)
 }
 
 // resetOnOrder makes the etcd blank, as after lost disks. An outdated etcd shows decided transactions as undecided, and the

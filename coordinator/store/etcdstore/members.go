@@ -13,9 +13,9 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/mutant"
+	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
@@ -153,7 +153,7 @@ func (w *watcher) run(ctx context.Context, rev int64) {
 			if rev, err = w.again(ctx); err == nil || ctx.Err() != nil {
 				break
 			}
-			clock.Wait(ctx, 200*time.Millisecond)
+			delay.Wait(ctx, 200*time.Millisecond)
 		}
 		dirty = true
 	}

@@ -13,7 +13,7 @@ import (
 
 	"github.com/prometheus/procfs"
 
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
+	"github.com/lockstep-tx/lockstep/region/delay"
 )
 
 // leftoverLimit is how long what a killed server left may take to go.
@@ -77,7 +77,7 @@ func (s *serverSet) clearLeftovers(ctx context.Context, sv *server, r record) er
 	return nil
 }
 
-func pause(ctx context.Context) error { return clock.Sleep(ctx, 10*time.Millisecond) }
+func pause(ctx context.Context) error { return delay.Sleep(ctx, 10*time.Millisecond) }
 
 // pidInFile is the number in the first line of a server's pid file; 0 where there is none.
 func pidInFile(file string) int {

@@ -5,8 +5,8 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/participants/barrier"
+	"github.com/lockstep-tx/lockstep/region/delay"
 )
 
 // cleanBarriers deletes old barrier rows once an hour until ctx ends. Without coordinators it returns at once.
@@ -25,7 +25,7 @@ func cleanBarriers(ctx context.Context, upstream *coordinatorFlags, coordinators
 				log.Info("barrier rows cleaned", "timed", done.Timed, "untimed", done.Untimed, "floors", done.Raised)
 			}
 		}
-		if !clock.Wait(ctx, pause) {
+		if !delay.Wait(ctx, pause) {
 			return
 		}
 	}

@@ -13,8 +13,8 @@ import (
 	"github.com/segmentio/kafka-go"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/participants/internal/keyfiles"
+	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/topology"
 )
 
@@ -109,7 +109,7 @@ func (p publisher) create(ctx context.Context, topic string) (partitions []int, 
 		if partitions, err = p.partitionsOf(ctx, topic); !errors.Is(err, kafka.UnknownTopicOrPartition) {
 			return partitions, err
 		}
-		if !clock.Wait(ctx, 100*time.Millisecond) {
+		if !delay.Wait(ctx, 100*time.Millisecond) {
 			return nil, fmt.Errorf("wait for its partitions: %w", err)
 		}
 	}

@@ -15,11 +15,11 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/lockstep-tx/lockstep/coordinator/api/client"
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/balance"
 	"github.com/lockstep-tx/lockstep/participants/internal/sqlformat"
 	"github.com/lockstep-tx/lockstep/participants/sqldb"
+	"github.com/lockstep-tx/lockstep/region/delay"
 )
 
 var participantName = regexp.MustCompile(`^[a-z0-9][a-z0-9-]{0,31}$`)
@@ -100,7 +100,7 @@ func warnIfRegional(ctx context.Context, coordinator *client.Client, log *slog.L
 		if !client.Retryable(err) {
 			return
 		}
-		if !clock.Wait(ctx, time.Second) {
+		if !delay.Wait(ctx, time.Second) {
 			return
 		}
 	}

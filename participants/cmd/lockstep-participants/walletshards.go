@@ -12,10 +12,10 @@ import (
 	"sync"
 	"time"
 
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/branch"
 	"github.com/lockstep-tx/lockstep/participants/ledger"
+	"github.com/lockstep-tx/lockstep/region/delay"
 )
 
 // walletService is the wallets on one database or on several.
@@ -75,7 +75,7 @@ func withShards[T any](ctx context.Context, s *branch.Shards[T], work func(T)) {
 					work(w)
 					return
 				}
-				if !clock.Wait(ctx, time.Second) {
+				if !delay.Wait(ctx, time.Second) {
 					return
 				}
 			}

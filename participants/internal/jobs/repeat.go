@@ -5,7 +5,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
+	"github.com/lockstep-tx/lockstep/region/delay"
 )
 
 // longStep is how long a step must have run before its progress counts as a success. A job that gets a little way and then
@@ -25,7 +25,7 @@ func Repeat(ctx context.Context, step func(context.Context) (time.Duration, erro
 			}
 		}))
 		report(err)
-		if !clock.Wait(ctx, pause) {
+		if !delay.Wait(ctx, pause) {
 			return
 		}
 	}

@@ -10,8 +10,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/participants/barrier"
+	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/protocol"
 )
 
@@ -202,7 +202,7 @@ func (s *Store) Drain(ctx context.Context, db *sql.DB, report func(undelivered, 
 			}
 			return fmt.Errorf("%d accounts: %w", left, ErrUnconfirmed)
 		}
-		if !clock.Wait(ctx, pause) {
+		if !delay.Wait(ctx, pause) {
 			return fmt.Errorf("wait for %d deliveries: %w", left, ctx.Err())
 		}
 	}

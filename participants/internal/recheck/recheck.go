@@ -7,7 +7,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
+	"github.com/lockstep-tx/lockstep/region/delay"
 )
 
 // Pause separates two readings. A nil Pause waits for one second.
@@ -18,7 +18,7 @@ func (p Pause) wait(ctx context.Context) error {
 		p()
 		return nil
 	}
-	if !clock.Wait(ctx, time.Second) {
+	if !delay.Wait(ctx, time.Second) {
 		return ctx.Err()
 	}
 	return nil

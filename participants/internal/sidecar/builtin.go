@@ -15,9 +15,9 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/api/client"
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/internal/slottag"
+	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
@@ -172,7 +172,7 @@ func untilUncontended(ctx context.Context, run func() (client.State, error)) (cl
 		if err != nil || !isContended(tx) || attempt == attempts {
 			return tx, err
 		}
-		if !clock.Wait(ctx, firstPause<<attempt) {
+		if !delay.Wait(ctx, firstPause<<attempt) {
 			return tx, nil
 		}
 	}

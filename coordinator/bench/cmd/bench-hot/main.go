@@ -31,9 +31,9 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/bench/payees"
 	"github.com/lockstep-tx/lockstep/coordinator/bench/rig"
 	"github.com/lockstep-tx/lockstep/coordinator/bench/stats"
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/ledger"
+	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
@@ -177,10 +177,10 @@ func measure(ctx context.Context, o options, w *way) (perSecond float64, err err
 			}
 		})
 	}
-	clock.Wait(ctx, o.warmUp)
+	delay.Wait(ctx, o.warmUp)
 	measuring.Store(true)
 	began := time.Now()
-	clock.Wait(ctx, o.round)
+	delay.Wait(ctx, o.round)
 	measuring.Store(false)
 	took := time.Since(began)
 	stop.Store(true)

@@ -23,7 +23,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/bench/noop"
 	"github.com/lockstep-tx/lockstep/coordinator/bench/proc"
 	"github.com/lockstep-tx/lockstep/coordinator/bench/rig"
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
+	"github.com/lockstep-tx/lockstep/region/delay"
 )
 
 const (
@@ -134,7 +134,7 @@ func recoverOne(ctx context.Context, o options, r *rig.Rig, name string, n int) 
 	}
 	out.ready = time.Since(began)
 	for out.firsts.Gids < n && time.Since(began) < o.limit {
-		if !clock.Wait(ctx, 100*time.Millisecond) {
+		if !delay.Wait(ctx, 100*time.Millisecond) {
 			return out, ctx.Err()
 		}
 		if out.firsts, err = r.Firsts(ctx); err != nil {

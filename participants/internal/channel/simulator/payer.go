@@ -9,9 +9,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/participants/internal/channel"
 	"github.com/lockstep-tx/lockstep/participants/internal/channel/internal/wire"
+	"github.com/lockstep-tx/lockstep/region/delay"
 )
 
 const payPath = "/pay/"
@@ -69,8 +69,8 @@ func (a *account) scan(id string, pay bool) error {
 // notify sends the callback until the merchant acknowledges it or the attempts run out.
 func (a *account) notify(o order) {
 	var err error
-	for _, delay := range callbackDelays {
-		if !clock.Wait(a.ctx, delay) {
+	for _, pause := range callbackDelays {
+		if !delay.Wait(a.ctx, pause) {
 			return
 		}
 		if a.inject(LostCallback) {

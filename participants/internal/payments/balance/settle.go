@@ -13,8 +13,8 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/core"
+	"github.com/lockstep-tx/lockstep/region/delay"
 )
 
 const (
@@ -29,7 +29,7 @@ const (
 func (s *Service) Settle(ctx context.Context, every time.Duration) {
 	var seen map[string]bool
 	for {
-		if !clock.Wait(ctx, every) {
+		if !delay.Wait(ctx, every) {
 			return
 		}
 		var err error

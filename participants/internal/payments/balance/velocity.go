@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/api/client"
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/core"
 	"github.com/lockstep-tx/lockstep/participants/payment"
+	"github.com/lockstep-tx/lockstep/region/delay"
 )
 
 // This file keeps each payer's recent payments at a merchant, for the risk rules of all methods. A write replaces the version that
@@ -69,7 +69,7 @@ func (u Uses) Update(ctx context.Context, edit func(string) (string, error)) err
 				return w.err
 			}
 		}
-		if !clock.Wait(ctx, rand.N(10*time.Millisecond<<min(attempt, 5))) {
+		if !delay.Wait(ctx, rand.N(10*time.Millisecond<<min(attempt, 5))) {
 			return core.InDoubtProblem("other payments keep changing the payer's history")
 		}
 	}

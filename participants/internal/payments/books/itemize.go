@@ -8,11 +8,11 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/accounting"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/listing"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/settings"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/store"
+	"github.com/lockstep-tx/lockstep/region/delay"
 )
 
 // This file reads the entries around a settlement from this region's database, and gives them to a selection.
@@ -91,7 +91,7 @@ func (s *Keeper) awaitCut(ctx context.Context, merchant, cycle string) (cut, err
 		case time.Now().After(deadline):
 			return cut{}, fmt.Errorf("%w: the settlement of %s has not reached this region yet", store.ErrUnavailable, cycle)
 		}
-		if err := clock.Sleep(ctx, bookingPoll/5); err != nil {
+		if err := delay.Sleep(ctx, bookingPoll/5); err != nil {
 			return cut{}, err
 		}
 	}

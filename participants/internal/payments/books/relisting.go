@@ -8,12 +8,12 @@ import (
 	"slices"
 	"time"
 
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/participants/internal/jobs"
 	"github.com/lockstep-tx/lockstep/participants/internal/outbox"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/accounting"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/settings"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/store"
+	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/storecheck"
 )
 
@@ -115,7 +115,7 @@ func (s *Keeper) relistFrom(ctx context.Context, sinceMS int64, list Outbox, key
 		}
 		if len(todo) > 0 && todo[0].fromMS < beforeMS {
 			jobs.Progress(ctx)
-			if err := clock.Sleep(ctx, rest*time.Since(began)); err != nil {
+			if err := delay.Sleep(ctx, rest*time.Since(began)); err != nil {
 				return nil, err
 			}
 		}
@@ -246,7 +246,7 @@ func (s *Keeper) bookCycle(ctx context.Context, c *settings.Settings, in Settlem
 		if len(due) == 0 || in.AcceptDoubt || time.Now().After(deadline) {
 			break
 		}
-		if err := clock.Sleep(ctx, bookingPoll); err != nil {
+		if err := delay.Sleep(ctx, bookingPoll); err != nil {
 			return nil, err
 		}
 	}

@@ -9,7 +9,7 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
+	"github.com/lockstep-tx/lockstep/region/delay"
 )
 
 // RequestTimeout bounds a request that reads and commits documents, with its retries.
@@ -88,7 +88,7 @@ func Retry(ctx context.Context, f func() error) error {
 		if !errors.Is(err, ErrConflict) {
 			return err
 		}
-		if !clock.Wait(ctx, pause+rand.N(pause)) {
+		if !delay.Wait(ctx, pause+rand.N(pause)) {
 			return fmt.Errorf("%w: %w", ErrUnavailable, err)
 		}
 	}

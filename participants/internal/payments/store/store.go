@@ -22,7 +22,6 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/lockstep-tx/lockstep/coordinator/api/client"
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/branch"
 	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
@@ -30,6 +29,7 @@ import (
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/listing"
 	"github.com/lockstep-tx/lockstep/participants/replicated"
 	"github.com/lockstep-tx/lockstep/participants/sqldb"
+	"github.com/lockstep-tx/lockstep/region/delay"
 )
 
 // Coordinator is the part of client.Client that the store uses.
@@ -228,7 +228,7 @@ func (s *Store) execute(ctx context.Context, tx client.Tx) error {
 		case err != nil && (ctx.Err() != nil || !client.Retryable(err)):
 			return fmt.Errorf("%w: %s", ErrUnavailable, status.Convert(err).Message())
 		}
-		if !clock.Wait(ctx, 200*time.Millisecond) {
+		if !delay.Wait(ctx, 200*time.Millisecond) {
 			return fmt.Errorf("%w: transaction %s has no outcome yet: %s", ErrUnavailable, tx.Gid, status.Convert(err).Message())
 		}
 	}

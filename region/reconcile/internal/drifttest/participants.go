@@ -126,9 +126,9 @@ func (b *Books) RoundTrip(r *http.Request) (*http.Response, error) {
 	}
 	for _, q := range in {
 		switch {
-		case strings.HasSuffix(r.URL.Path, "/lockstep/inspect"):
+		case strings.HasSuffix(r.URL.Path, protocol.Inspect):
 			out = append(out, b.Has[q.Gid+" "+q.Branch])
-		case strings.HasSuffix(r.URL.Path, "/lockstep/effects"):
+		case strings.HasSuffix(r.URL.Path, protocol.Effects):
 			out = append(out, messages.Effects{Known: true, Legs: []protocol.Effect{Pays(b.T, q.Payload)}})
 		}
 	}
@@ -177,10 +177,10 @@ func (p *NumberedAccounts) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	switch {
 	case p.Down.Load():
 		w.WriteHeader(http.StatusInternalServerError)
-	case r.URL.Path == "/lockstep/audit" && p.HistoryRows > 0 && !r.URL.Query().Has("changed_since"):
+	case r.URL.Path == protocol.Audit && p.HistoryRows > 0 && !r.URL.Query().Has("changed_since"):
 		p.WholeAudits.Add(1)
 		answer = map[string]any{"fences": []any{}, "history_rows": p.HistoryRows}
-	case r.URL.Path != "/lockstep/check":
+	case r.URL.Path != protocol.Check:
 	case p.Unpaged:
 		answer = p.digests(p.ids(0, p.total))
 	case r.Method == http.MethodGet:

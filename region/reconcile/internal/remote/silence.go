@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/lockstep-tx/lockstep/coordinator/clock"
+	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/protocol"
 )
 
@@ -122,7 +122,7 @@ func (c *Client) discount(meter Meter, target string, began time.Time) {
 }
 
 func Sleep(ctx context.Context, d time.Duration) error {
-	if !clock.Wait(ctx, d) {
+	if !delay.Wait(ctx, d) {
 		return ctx.Err()
 	}
 	return nil

@@ -1,4 +1,5 @@
-package clock
+// Package delay waits for a duration, or until a context ends.
+package delay
 
 import (
 	"context"
