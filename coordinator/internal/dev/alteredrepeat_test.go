@@ -61,6 +61,12 @@ func (r *carelessRun) commitAndLoseEast(scripts []*careless.Script) {
 			r.t.Errorf("%v: %s", s, s.Answers)
 		}
 	})
+	// A commit may be acknowledged before its confirms have succeeded.
+	r.Use("east")
+	r.await("east has confirmed every branch", func() string {
+		_, _, problem := r.outcomes()
+		return problem
+	})
 	r.dev.region("east").Kill()
 	west.Kill()
 	noError(r.t, r.dev.launcher.StartRegion(r.t.Context(), west))
