@@ -99,17 +99,12 @@ func (s *sqlStore) inUse(ctx context.Context) (bool, error) {
 
 // sessions counts the open sessions of others that use DTM's tables or were seen to since the store was opened.
 func (s *sqlStore) sessions(ctx context.Context) (int, error) {
-	rows, err := s.db.QueryContext(ctx, s.busy)
-	if err != nil {
-		return 0, err
-	}
-	defer rows.Close()
 	n := 0
-	for rows.Next() {
+	err := sqlrows.Each(ctx, s.db, s.busy, nil, func(rows *sql.Rows) error {
 		var id int64
 		var uses bool
 		if err := rows.Scan(&id, &uses); err != nil {
-			return 0, err
+			return err
 		}
 		if uses {
 			s.users[id] = true
@@ -117,8 +112,9 @@ func (s *sqlStore) sessions(ctx context.Context) (int, error) {
 		if s.users[id] {
 			n++
 		}
-	}
-	return n, rows.Err()
+		return nil
+	})
+	return n, err
 }
 
 // lossy: without UPDATE_BRANCH_SYNC, DTM writes the results of most branches late and forgets them when it ends.

@@ -94,26 +94,16 @@ func (b *Barrier) Forgotten(ctx context.Context, branches []BranchKey) (map[Bran
 	if b.options.GidTime == nil || len(branches) == 0 {
 		return out, nil
 	}
-	rows, err := b.db.QueryContext(ctx, "SELECT slot, floor_ms FROM "+b.dialect.fence()+" WHERE floor_ms > 0")
+	floors, err := sqlrows.Map[int, int64](ctx, b.db, "SELECT slot, floor_ms FROM "+b.dialect.fence()+" WHERE floor_ms > 0")
 	if err != nil {
 		return nil, fmt.Errorf("read the barrier's floors: %w", err)
-	}
-	defer rows.Close()
-	floors := map[int]int64{}
-	for rows.Next() {
-		var n int
-		var floor int64
-		if err := rows.Scan(&n, &floor); err != nil {
-			return nil, fmt.Errorf("read the barrier's floors: %w", err)
-		}
-		floors[n] = floor
 	}
 	for _, k := range branches {
 		if ms, ok := b.options.GidTime(k.Gid); ok && ms <= floors[SlotOf(k.Gid)] {
 			out[k] = true
 		}
 	}
-	return out, rows.Err()
+	return out, nil
 }
 
 // Cleaned says whether rows of any branch may have been cleaned. Who goes by rows that are not there asks this after them.

@@ -70,23 +70,19 @@ func (b *Barrier) tries(ctx context.Context, slots []int, find func(context.Cont
 // open gives the gids of the slots that have a try which nobody ended. What ended one is found by the table's unique key.
 func (b *Barrier) open(ctx context.Context, asked map[int]bool) ([]any, error) {
 	table := b.dialect.table()
-	rows, err := b.db.QueryContext(ctx, "SELECT DISTINCT t.gid FROM "+table+" t WHERE t.op = 'try' AND t.reason = 'try' AND t.barrier_id = '01' AND NOT EXISTS (SELECT 1 FROM "+table+
-		" e WHERE e.gid = t.gid AND e.branch_id = t.branch_id AND e.op IN ('confirm', 'cancel') AND e.barrier_id = '01')")
-	if err != nil {
-		return nil, err
-	}
-	defer rows.Close()
 	var gids []any
-	for rows.Next() {
+	err := sqlrows.Each(ctx, b.db, "SELECT DISTINCT t.gid FROM "+table+" t WHERE t.op = 'try' AND t.reason = 'try' AND t.barrier_id = '01' AND NOT EXISTS (SELECT 1 FROM "+table+
+		" e WHERE e.gid = t.gid AND e.branch_id = t.branch_id AND e.op IN ('confirm', 'cancel') AND e.barrier_id = '01')", nil, func(rows *sql.Rows) error {
 		var gid string
 		if err := rows.Scan(&gid); err != nil {
-			return nil, err
+			return err
 		}
 		if asked[SlotOf(gid)] {
 			gids = append(gids, gid)
 		}
-	}
-	return gids, rows.Err()
+		return nil
+	})
+	return gids, err
 }
 
 // triesOf reads the branches of a few transactions; those of which no try is open any more are left out.

@@ -83,20 +83,16 @@ func (v *Inventory) giveBack(ctx context.Context, tx *sql.Tx, holder string) err
 }
 
 func (v *Inventory) countedOf(ctx context.Context, tx *sql.Tx, holder string) (items []Item, epochs []int64, err error) {
-	rows, err := tx.QueryContext(ctx, v.d.Q("SELECT sku, epoch, n FROM inventory_at_risk_hold WHERE holder = ? ORDER BY sku"), holder)
-	if err != nil {
-		return nil, nil, err
-	}
-	defer rows.Close()
-	for rows.Next() {
+	err = sqlrows.Each(ctx, tx, v.d.Q("SELECT sku, epoch, n FROM inventory_at_risk_hold WHERE holder = ? ORDER BY sku"), []any{holder}, func(rows *sql.Rows) error {
 		var it Item
 		var epoch int64
 		if err := rows.Scan(&it.SKU, &epoch, &it.N); err != nil {
-			return nil, nil, err
+			return err
 		}
 		items, epochs = append(items, it), append(epochs, epoch)
-	}
-	return items, epochs, rows.Err()
+		return nil
+	})
+	return items, epochs, err
 }
 
 // errNoHold: there is nothing to settle.

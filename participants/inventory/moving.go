@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 // This file is how stock is kept in several regions (ADR 8): an article has its home in its SKU's slot, the other regions
@@ -118,35 +119,26 @@ func (s Slots) Take(ctx context.Context, tx *sql.Tx, slot int, rows []barrier.Ro
 }
 
 func (s Slots) articles(ctx context.Context, tx *sql.Tx, slot int) ([]article, error) {
-	rows, err := tx.QueryContext(ctx, "SELECT sku, free, held, sold FROM inventory_stock ORDER BY sku")
-	if err != nil {
-		return nil, err
-	}
-	defer rows.Close()
 	var out []article
-	for rows.Next() {
+	err := sqlrows.Each(ctx, tx, "SELECT sku, free, held, sold FROM inventory_stock ORDER BY sku", nil, func(rows *sql.Rows) error {
 		var a article
 		if err := rows.Scan(&a.SKU, &a.Free, &a.Held, &a.Sold); err != nil {
-			return nil, err
+			return err
 		}
 		if barrier.SlotOf(a.SKU) == slot {
 			out = append(out, a)
 		}
-	}
-	return out, rows.Err()
+		return nil
+	})
+	return out, err
 }
 
 func (s Slots) holdsOf(ctx context.Context, tx *sql.Tx, holders []any) (open, sold []held, err error) {
-	rows, err := tx.QueryContext(ctx, s.d.Q("SELECT holder, sku, n, state FROM inventory_hold WHERE holder IN (?"+strings.Repeat(", ?", len(holders)-1)+") ORDER BY holder, sku"), holders...)
-	if err != nil {
-		return nil, nil, err
-	}
-	defer rows.Close()
-	for rows.Next() {
+	err = sqlrows.Each(ctx, tx, s.d.Q("SELECT holder, sku, n, state FROM inventory_hold WHERE holder IN (?"+strings.Repeat(", ?", len(holders)-1)+") ORDER BY holder, sku"), holders, func(rows *sql.Rows) error {
 		var h held
 		var state string
 		if err := rows.Scan(&h.Holder, &h.SKU, &h.N, &state); err != nil {
-			return nil, nil, err
+			return err
 		}
 		switch state {
 		case "held":
@@ -154,8 +146,9 @@ func (s Slots) holdsOf(ctx context.Context, tx *sql.Tx, holders []any) (open, so
 		case "sold":
 			sold = append(sold, h)
 		}
-	}
-	return open, sold, rows.Err()
+		return nil
+	})
+	return open, sold, err
 }
 
 func (s Slots) letGo(ctx context.Context, tx *sql.Tx, h held) error {

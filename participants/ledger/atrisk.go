@@ -126,20 +126,13 @@ type Exposure struct {
 
 // Exposures lists what accounts have debited under a cap, by account and epoch.
 func (l *Ledger) Exposures(ctx context.Context, db Querier) ([]Exposure, error) {
-	rows, err := db.QueryContext(ctx, l.q("SELECT account, epoch, used FROM {p}at_risk ORDER BY account, epoch"))
+	out, err := sqlrows.Collect(ctx, db, l.q("SELECT account, epoch, used FROM {p}at_risk ORDER BY account, epoch"), nil, func(rows *sql.Rows, e *Exposure) error {
+		return rows.Scan(&e.Account, &e.Epoch, &e.Used)
+	})
 	if err != nil {
 		return nil, fmt.Errorf("ledger: debits at risk: %w", err)
 	}
-	defer rows.Close()
-	var out []Exposure
-	for rows.Next() {
-		var e Exposure
-		if err := rows.Scan(&e.Account, &e.Epoch, &e.Used); err != nil {
-			return nil, fmt.Errorf("ledger: debits at risk: %w", err)
-		}
-		out = append(out, e)
-	}
-	return out, rows.Err()
+	return out, nil
 }
 
 // exposuresOf are those of a slot's accounts, which go with it.

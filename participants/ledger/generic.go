@@ -10,6 +10,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/mutant"
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 // generic is the way of databases that do it statement by statement: MySQL, MariaDB and SQLite. All that is locked is
@@ -242,19 +243,15 @@ func (n names) waiting(ctx context.Context, tx *sql.Tx, account, where string) (
 	if n.dialect == barrier.MySQL {
 		lock += " SKIP LOCKED"
 	}
-	rows, err := tx.QueryContext(ctx, n.q(fmt.Sprintf("SELECT id, debit, credit FROM {p}buffer WHERE account = ? AND %s LIMIT %d", where, foldMax)+lock), account)
-	if err != nil {
-		return nil, 0, 0, err
-	}
-	defer rows.Close()
-	for rows.Next() {
+	err = sqlrows.Each(ctx, tx, n.q(fmt.Sprintf("SELECT id, debit, credit FROM {p}buffer WHERE account = ? AND %s LIMIT %d", where, foldMax)+lock), []any{account}, func(rows *sql.Rows) error {
 		var id, d, c int64
 		if err := rows.Scan(&id, &d, &c); err != nil {
-			return nil, 0, 0, err
+			return err
 		}
 		ids, debit, credit = append(ids, id), debit+d, credit+c
-	}
-	return ids, debit, credit, rows.Err()
+		return nil
+	})
+	return ids, debit, credit, err
 }
 
 // drop deletes rows of the buffer that waiting has locked.

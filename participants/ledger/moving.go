@@ -272,17 +272,12 @@ func (l *Ledger) transfers(ctx context.Context, q Querier, ids []string) (map[st
 	for i, id := range ids {
 		args[i] = id
 	}
-	rows, err := q.QueryContext(ctx, l.q("SELECT id, state, gid, branch, of_id, debit, credit, amount, currency FROM {p}transfer WHERE id IN (?"+strings.Repeat(", ?", len(ids)-1)+") ORDER BY id, leg"), args...)
-	if err != nil {
-		return nil, err
-	}
-	defer rows.Close()
 	out := map[string]*knownTransfer{}
-	for rows.Next() {
+	err := sqlrows.Each(ctx, q, l.q("SELECT id, state, gid, branch, of_id, debit, credit, amount, currency FROM {p}transfer WHERE id IN (?"+strings.Repeat(", ?", len(ids)-1)+") ORDER BY id, leg"), args, func(rows *sql.Rows) error {
 		var t knownTransfer
 		var g Leg
 		if err := rows.Scan(&t.ID, &t.state, &t.Gid, &t.Branch, &t.RefundOf, &g.Debit, &g.Credit, &g.Minor, &g.Currency); err != nil {
-			return nil, err
+			return err
 		}
 		if out[t.ID] == nil {
 			out[t.ID] = &t
@@ -290,8 +285,9 @@ func (l *Ledger) transfers(ctx context.Context, q Querier, ids []string) (map[st
 		if g.Minor > 0 {
 			out[t.ID].Legs = append(out[t.ID].Legs, g)
 		}
-	}
-	return out, rows.Err()
+		return nil
+	})
+	return out, err
 }
 
 // Differs is the error of an adoption whose accounts do not come out as they were released: somebody has changed one of the

@@ -2,11 +2,13 @@ package ledger
 
 import (
 	"context"
+	"database/sql"
 	"fmt"
 	"strings"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 // Sum is what an account's entries of a period come to in a currency: credits less debits, in minor units.
@@ -18,21 +20,14 @@ type Sum struct {
 
 // Sums adds an account's entries posted in [from, to), by currency.
 func (l *Ledger) Sums(ctx context.Context, db Querier, account string, from, to time.Time) ([]Sum, error) {
-	rows, err := db.QueryContext(ctx, l.q(`SELECT currency, count(*), CAST(sum(CASE WHEN direction = 'credit' THEN amount ELSE -amount END) AS decimal(30)) FROM {p}entry
-		WHERE account = ? AND posted_us >= ? AND posted_us < ? GROUP BY currency ORDER BY currency`), account, from.UnixMicro(), to.UnixMicro())
+	out, err := sqlrows.Collect(ctx, db, l.q(`SELECT currency, count(*), CAST(sum(CASE WHEN direction = 'credit' THEN amount ELSE -amount END) AS decimal(30)) FROM {p}entry
+		WHERE account = ? AND posted_us >= ? AND posted_us < ? GROUP BY currency ORDER BY currency`), []any{account, from.UnixMicro(), to.UnixMicro()}, func(rows *sql.Rows, s *Sum) error {
+		return rows.Scan(&s.Currency, &s.Entries, &s.Net)
+	})
 	if err != nil {
 		return nil, fmt.Errorf("ledger: sums of %s: %w", account, err)
 	}
-	defer rows.Close()
-	var out []Sum
-	for rows.Next() {
-		var s Sum
-		if err := rows.Scan(&s.Currency, &s.Entries, &s.Net); err != nil {
-			return nil, fmt.Errorf("ledger: sums of %s: %w", account, err)
-		}
-		out = append(out, s)
-	}
-	return out, rows.Err()
+	return out, nil
 }
 
 // GidOf is the global transaction that a transfer was a branch of, "" for none; sql.ErrNoRows, wrapped, if there is no such
@@ -72,18 +67,10 @@ func (l *Ledger) NotPostedBy(ctx context.Context, db Querier, account, first, en
 		hotDebit, hotCredit = "hot_debit = ?", "hot_credit = ?"
 	}
 	const held = " UNION SELECT id FROM {p}transfer WHERE "
-	rows, err := db.QueryContext(ctx, l.q("SELECT transfer_id FROM {p}entry WHERE account = ? AND posted_us >= ? AND transfer_id >= ? AND transfer_id < ?"+held+hotDebit+held+hotCredit),
+	later, err := sqlrows.Column[string](ctx, db, l.q("SELECT transfer_id FROM {p}entry WHERE account = ? AND posted_us >= ? AND transfer_id >= ? AND transfer_id < ?"+held+hotDebit+held+hotCredit),
 		account, then.UnixMicro(), first, end, account, account)
 	if err != nil {
 		return nil, fmt.Errorf("ledger: what %s had not by %s: %w", account, then, err)
 	}
-	defer rows.Close()
-	for rows.Next() {
-		var id string
-		if err := rows.Scan(&id); err != nil {
-			return nil, fmt.Errorf("ledger: what %s had not by %s: %w", account, then, err)
-		}
-		out = append(out, id)
-	}
-	return out, rows.Err()
+	return append(out, later...), nil
 }

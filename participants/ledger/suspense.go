@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 // Suspense is the house's account of a currency through which effects are posted that an account's limits do not allow: a
@@ -27,22 +28,16 @@ type Suspended struct {
 
 // Suspended lists what was posted through suspense, by transfer and leg.
 func (l *Ledger) Suspended(ctx context.Context, db Querier) ([]Suspended, error) {
-	rows, err := db.QueryContext(ctx, l.q("SELECT id, leg, account, amount, currency, created_us FROM {p}suspense ORDER BY id, leg"))
+	out, err := sqlrows.Collect(ctx, db, l.q("SELECT id, leg, account, amount, currency, created_us FROM {p}suspense ORDER BY id, leg"), nil, func(rows *sql.Rows, s *Suspended) error {
+		var us int64
+		err := rows.Scan(&s.Transfer, &s.Leg, &s.Account, &s.Minor, &s.Currency, &us)
+		s.At = time.UnixMicro(us).UTC()
+		return err
+	})
 	if err != nil {
 		return nil, fmt.Errorf("ledger: suspense: %w", err)
 	}
-	defer rows.Close()
-	var out []Suspended
-	for rows.Next() {
-		var s Suspended
-		var us int64
-		if err := rows.Scan(&s.Transfer, &s.Leg, &s.Account, &s.Minor, &s.Currency, &us); err != nil {
-			return nil, fmt.Errorf("ledger: suspense: %w", err)
-		}
-		s.At = time.UnixMicro(us).UTC()
-		out = append(out, s)
-	}
-	return out, rows.Err()
+	return out, nil
 }
 
 // effectPastLimits posts t; a debit that its account's limits do not allow is taken from suspense instead, and written down.

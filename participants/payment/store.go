@@ -9,6 +9,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/participants/sqldb"
 	"github.com/lockstep-tx/lockstep/region/format"
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 // Migrate makes the tables; it may run any number of times.
@@ -161,43 +162,30 @@ func (s *Service) list(ctx context.Context, where string, limit int, args ...any
 			args[i] = string(st)
 		}
 	}
-	rows, err := s.DB.QueryContext(ctx, s.Dialect.Q(`SELECT p.id, p.body, p.channel, p.digest, p.gid, p.state, p.reason, p.field, p.created_ms, p.decided_ms,
-		(SELECT coalesce(sum(r.amount), 0) FROM payment_refund r WHERE r.payment = p.id AND r.state = 'paid')
-		FROM payment p WHERE `+where+" ORDER BY p.id LIMIT ?"), append(args, limit)...)
-	if err != nil {
-		return nil, err
-	}
-	defer rows.Close()
 	var out []*Payment
-	for rows.Next() {
+	err := sqlrows.Each(ctx, s.DB, s.Dialect.Q(`SELECT p.id, p.body, p.channel, p.digest, p.gid, p.state, p.reason, p.field, p.created_ms, p.decided_ms,
+		(SELECT coalesce(sum(r.amount), 0) FROM payment_refund r WHERE r.payment = p.id AND r.state = 'paid')
+		FROM payment p WHERE `+where+" ORDER BY p.id LIMIT ?"), append(args, limit), func(rows *sql.Rows) error {
 		p, body, channel := &Payment{}, "", ""
 		if err := rows.Scan(&p.ID, &body, &channel, &p.digest, &p.Gid, &p.State, &p.Reason, &p.Field, &p.CreatedMS, &p.DecidedMS, &p.Refunded); err != nil {
-			return nil, err
+			return err
 		}
 		if err := json.Unmarshal([]byte(body), &p.Request); err != nil {
-			return nil, fmt.Errorf("payment %s: %w", p.ID, err)
+			return fmt.Errorf("payment %s: %w", p.ID, err)
 		}
 		p.Channel = channel // an operator may have said it since
 		out = append(out, p)
-	}
-	return out, rows.Err()
+		return nil
+	})
+	return out, err
 }
 
 func (s *Service) refunds(ctx context.Context, where string, args ...any) ([]*Refund, error) {
-	rows, err := s.DB.QueryContext(ctx, s.Dialect.Q("SELECT payment, refund_no, amount, gid, state, reason, field, created_ms, decided_ms FROM payment_refund WHERE "+where), args...)
-	if err != nil {
-		return nil, err
-	}
-	defer rows.Close()
-	var out []*Refund
-	for rows.Next() {
+	return sqlrows.Collect(ctx, s.DB, s.Dialect.Q("SELECT payment, refund_no, amount, gid, state, reason, field, created_ms, decided_ms FROM payment_refund WHERE "+where), args, func(rows *sql.Rows, row **Refund) error {
 		r := &Refund{}
-		if err := rows.Scan(&r.Payment, &r.RefundNo, &r.Amount, &r.Gid, &r.State, &r.Reason, &r.Field, &r.CreatedMS, &r.DecidedMS); err != nil {
-			return nil, err
-		}
-		out = append(out, r)
-	}
-	return out, rows.Err()
+		*row = r
+		return rows.Scan(&r.Payment, &r.RefundNo, &r.Amount, &r.Gid, &r.State, &r.Reason, &r.Field, &r.CreatedMS, &r.DecidedMS)
+	})
 }
 
 // Refunds are the refunds of a payment, oldest first.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
 	"github.com/lockstep-tx/lockstep/region/slot"
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 const (
@@ -77,19 +78,15 @@ func (j *database) differing(ctx context.Context, closed map[txn.Gid][]byte) (ou
 }
 
 func (j *database) differ(ctx context.Context, out []txn.Gid, closed map[txn.Gid][]byte, where string, args ...any) ([]txn.Gid, error) {
-	rows, err := j.read.QueryContext(ctx, j.d.bind("SELECT gid, closed FROM lockstep_journal WHERE "+where+" AND finish_seq IS NULL"), args...)
-	if err != nil {
-		return nil, err
-	}
-	defer rows.Close()
 	var gid, body sql.RawBytes
-	for rows.Next() {
+	err := sqlrows.Each(ctx, j.read, j.d.bind("SELECT gid, closed FROM lockstep_journal WHERE "+where+" AND finish_seq IS NULL"), args, func(rows *sql.Rows) error {
 		if err := rows.Scan(&gid, &body); err != nil {
-			return nil, err
+			return err
 		}
 		if theirs, asked := closed[txn.Gid(gid)]; asked && string(theirs) != string(body) {
 			out = append(out, txn.Gid(gid))
 		}
-	}
-	return out, rows.Err()
+		return nil
+	})
+	return out, err
 }

@@ -333,22 +333,18 @@ func (j *database) Cuts(ctx context.Context, origin int) (map[int]slot.Seal, err
 }
 
 func (j *database) cutsIn(ctx context.Context, q querierRows, origin int) (map[int]slot.Seal, error) {
-	rows, err := q.QueryContext(ctx, j.d.bind("SELECT slot, epoch, seq, chain FROM lockstep_cut WHERE origin = ? ORDER BY epoch"), origin)
-	if err != nil {
-		return nil, err
-	}
-	defer rows.Close()
 	out := map[int]slot.Seal{}
-	for rows.Next() {
+	err := sqlrows.Each(ctx, q, j.d.bind("SELECT slot, epoch, seq, chain FROM lockstep_cut WHERE origin = ? ORDER BY epoch"), []any{origin}, func(rows *sql.Rows) error {
 		var n int
 		var epoch, seq int64
 		var chain []byte
 		if err := rows.Scan(&n, &epoch, &seq, &chain); err != nil {
-			return nil, err
+			return err
 		}
 		s := slot.SealOf(slot.Epoch(epoch), uint64(seq), chain)
 		s.Forced = true
 		out[n] = *s
-	}
-	return out, rows.Err()
+		return nil
+	})
+	return out, err
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
 	"github.com/lockstep-tx/lockstep/region/slot"
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 // Print is the fingerprint of one transaction's row: the first 16 bytes of SHA-256 over everything that is kept of it.
@@ -125,21 +126,16 @@ func (j *database) window(ctx context.Context, from, to int64, n int, each func(
 	if n >= 0 {
 		where, args = where+" AND slot = ?", append(args, n)
 	}
-	rows, err := j.read.QueryContext(ctx, j.d.bind(selectWindow+where), args...)
-	if err != nil {
-		return err
-	}
-	defer rows.Close()
 	h := newHashing(each)
-	for rows.Next() {
+	defer h.end()
+	return sqlrows.Each(ctx, j.read, j.d.bind(selectWindow+where), args, func(rows *sql.Rows) error {
 		s := &stored{}
-		if err = s.scan(rows.Scan); err != nil {
-			break
+		if err := s.scan(rows.Scan); err != nil {
+			return err
 		}
 		h.put(&s.row)
-	}
-	h.end()
-	return errors.Join(err, rows.Err())
+		return nil
+	})
 }
 
 // hashing hands rows in blocks to the cores.

@@ -3,7 +3,6 @@ package journal
 import (
 	"context"
 	"database/sql"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -12,6 +11,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
 	"github.com/lockstep-tx/lockstep/region/slot"
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 // This file merges a seed's transactions with those that the journal has.
@@ -77,20 +77,16 @@ func (s *databaseSeeding) rowsHere(ctx context.Context, tx *sql.Tx, wanted []See
 		gids[i] = []byte(wanted[i].Gid)
 	}
 	query, args := s.j.selectByGid(gids)
-	rows, err := tx.QueryContext(ctx, s.j.d.bind(query), args...)
-	if err != nil {
-		return nil, err
-	}
-	defer func() { err = errors.Join(err, rows.Close()) }()
 	found := map[txn.Gid]*engine.Row{}
-	for rows.Next() {
+	err = sqlrows.Each(ctx, tx, s.j.d.bind(query), args, func(rows *sql.Rows) error {
 		var here stored
 		if err := here.scan(rows.Scan); err != nil {
-			return nil, err
+			return err
 		}
 		found[here.row.Gid] = &here.row
-	}
-	return found, rows.Err()
+		return nil
+	})
+	return found, err
 }
 
 // expired returns the carries and open decisions of the transactions that the source has finished and forgotten.

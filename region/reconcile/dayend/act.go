@@ -66,25 +66,21 @@ func (b *Book) GoOn(ctx context.Context, m *channelfile.Mapping, ours Ours, held
 // Standing counts the findings of a channel's kind that are not ended, of every day, by class, and how many of them are due:
 // done without a person.
 func (b *Book) Standing(ctx context.Context, channel string, kind channelfile.Kind) (standing map[Class]int, due int, err error) {
-	rows, err := b.DB.QueryContext(ctx, b.Dialect.Q("SELECT class, status, count(*) FROM recon_finding WHERE channel = ? AND kind = ? AND status <> 'ended' GROUP BY class, status"), channel, string(kind))
-	if err != nil {
-		return nil, 0, err
-	}
-	defer rows.Close()
 	standing = map[Class]int{}
-	for rows.Next() {
+	err = sqlrows.Each(ctx, b.DB, b.Dialect.Q("SELECT class, status, count(*) FROM recon_finding WHERE channel = ? AND kind = ? AND status <> 'ended' GROUP BY class, status"), []any{channel, string(kind)}, func(rows *sql.Rows) error {
 		var class Class
 		var status Status
 		var n int
 		if err := rows.Scan(&class, &status, &n); err != nil {
-			return nil, 0, err
+			return err
 		}
 		standing[class] += n
 		if status == StatusDue {
 			due += n
 		}
-	}
-	return standing, due, rows.Err()
+		return nil
+	})
+	return standing, due, err
 }
 
 // badLines is how many lines of a channel nobody has read yet.

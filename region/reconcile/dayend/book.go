@@ -27,6 +27,7 @@ import (
 	"github.com/lockstep-tx/lockstep/participants/sqldb"
 	"github.com/lockstep-tx/lockstep/region/format"
 	"github.com/lockstep-tx/lockstep/region/reconcile/channelfile"
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 // Book is where reconciliation keeps what it knows: its tables, and a directory for the channel's files and their sorted lines.
@@ -265,24 +266,20 @@ func (b *Book) audit(ctx context.Context, tx *sql.Tx, who, act, text string) err
 
 // Audit reads the audit, and says at which line its chain is broken: 0 where it is whole.
 func (b *Book) Audit(ctx context.Context) (lines []Entry, broken int64, err error) {
-	rows, err := b.DB.QueryContext(ctx, "SELECT seq, at_ms, who, act, text, prev, hash FROM recon_audit ORDER BY seq")
-	if err != nil {
-		return nil, 0, err
-	}
-	defer rows.Close()
 	prev := ""
-	for rows.Next() {
+	err = sqlrows.Each(ctx, b.DB, "SELECT seq, at_ms, who, act, text, prev, hash FROM recon_audit ORDER BY seq", nil, func(rows *sql.Rows) error {
 		var e Entry
 		if err := rows.Scan(&e.Seq, &e.AtMS, &e.Who, &e.Act, &e.Text, &e.Prev, &e.Hash); err != nil {
-			return nil, 0, err
+			return err
 		}
 		if broken == 0 && (e.Prev != prev || e.Hash != e.sum() || e.Seq != int64(len(lines)+1)) {
 			broken = e.Seq
 		}
 		prev = e.Hash
 		lines = append(lines, e)
-	}
-	return lines, broken, rows.Err()
+		return nil
+	})
+	return lines, broken, err
 }
 
 // of is what every table names a day by.

@@ -5,12 +5,12 @@ import (
 	"context"
 	"database/sql"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/lockstep-tx/lockstep/region/reconcile/channelfile"
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 // Total is the money that each side moved in one currency on the day, in minor units.
@@ -135,17 +135,12 @@ func (b *Book) putTotals(ctx context.Context, tx *sql.Tx, r *Run) error {
 }
 
 func (b *Book) readTotals(ctx context.Context, r *Run) (err error) {
-	rows, err := b.DB.QueryContext(ctx, b.Dialect.Q("SELECT body FROM recon_total WHERE channel = ? AND kind = ? AND day = ? ORDER BY currency"), r.Channel, string(r.Kind), r.Day)
+	bodies, err := sqlrows.Column[[]byte](ctx, b.DB, b.Dialect.Q("SELECT body FROM recon_total WHERE channel = ? AND kind = ? AND day = ? ORDER BY currency"), r.Channel, string(r.Kind), r.Day)
 	if err != nil {
 		return fmt.Errorf("reading the totals: %w", err)
 	}
-	defer func() { err = errors.Join(err, rows.Err(), rows.Close()) }()
-	for rows.Next() {
-		var body []byte
+	for _, body := range bodies {
 		var total Total
-		if err := rows.Scan(&body); err != nil {
-			return fmt.Errorf("reading the totals: %w", err)
-		}
 		if err := json.Unmarshal(body, &total); err != nil {
 			return fmt.Errorf("decoding the totals: %w", err)
 		}
