@@ -14,17 +14,38 @@ import (
 	"github.com/lockstep-tx/lockstep/region/format"
 )
 
+// inNewerFormat returns an intact row of an unknown format, whose decision follows previous.
+func inNewerFormat(t *testing.T, row *engine.Row, previous record.Head) engine.Row {
+	t.Helper()
+	marker, err := proto.Marshal(&recordpb.Closed{FormatVersion: 4})
+	if err != nil {
+		t.Fatal(err)
+	}
+	newer := *row
+	newer.Closed = slices.Concat(row.Closed, marker)
+	newer.Decision = previous.Next(row.Slot, row.DecisionEpoch, record.KindDecision, row.Gid, newer.Closed)
+	newer.Finish = newer.Decision.Next(row.Slot, row.FinishEpoch, record.KindFinish, row.Gid, newer.Progress)
+	return newer
+}
+
+func TestARepairWithAnUnreadableRowNamesTheFormat(t *testing.T) {
+	onEach(t, func(t *testing.T, url string) {
+		j := open(t, url)
+		newer := inNewerFormat(t, &payments("p", 1)[0], record.Head{Seq: 7}) // The journal lacks the previous event.
+		if refused, err := j.Restore(t.Context(), &newer); !errors.Is(err, format.ErrNewer) {
+			t.Errorf("a missing row: %d refused and %v, want ErrNewer", len(refused), err)
+		}
+		mustAppend(t, j, newer)
+		if refused, err := j.Restore(t.Context(), &newer); !errors.Is(err, format.ErrNewer) {
+			t.Errorf("the same row: %d refused and %v, want ErrNewer", len(refused), err)
+		}
+	})
+}
+
 func TestRowOfNewerFormatIsNeitherSkippedNorRepaired(t *testing.T) {
 	onEach(t, func(t *testing.T, url string) {
 		j, row := open(t, url), payments("p", 1)[0]
-		marker, err := proto.Marshal(&recordpb.Closed{FormatVersion: 4})
-		if err != nil {
-			t.Fatal(err)
-		}
-		newer := row
-		newer.Closed = slices.Concat(row.Closed, marker)
-		newer.Decision = record.Head{}.Next(row.Slot, row.DecisionEpoch, record.KindDecision, row.Gid, newer.Closed)
-		newer.Finish = newer.Decision.Next(row.Slot, row.FinishEpoch, record.KindFinish, row.Gid, newer.Progress)
+		newer := inNewerFormat(t, &row, record.Head{})
 		mustAppend(t, j, newer)
 		errs := map[string]error{}
 		_, errs["Sound"] = j.Sound(t.Context(), &newer)

@@ -20,6 +20,9 @@ import (
 // other event. Where it is neither (its body was trimmed, or it is missing too) nothing is known: false. So it is where another transaction
 // here claims one of its numbers: each is given once, and whoever writes a row in by hand can have it follow what is before any.
 func (j *database) Sound(ctx context.Context, r *engine.Row) (bool, error) {
+	if err := j.checkRowFormat(ctx, r); err != nil {
+		return false, err
+	}
 	out, err := j.sound(ctx, []*engine.Row{r})
 	if err != nil || len(out) == 0 {
 		return false, err
@@ -41,9 +44,6 @@ func (j *database) sound(ctx context.Context, rows []*engine.Row) ([]*engine.Row
 	c := continuing{j: j, given: map[position]record.Head{}, here: map[position]*record.Head{}}
 	forked := map[position]bool{}
 	for _, r := range rows {
-		if err := j.checkRowFormat(ctx, r); err != nil {
-			return nil, err
-		}
 		for _, e := range eventsOfRow(r) {
 			at := positionOf(&e)
 			if is, ok := c.given[at]; ok && is != e.Head {
@@ -173,6 +173,10 @@ func (c *continuing) before(ctx context.Context, e *record.Event) (*record.Head,
 func (j *database) Restore(ctx context.Context, rows ...*engine.Row) (refused []*engine.Row, err error) {
 	var missing []*engine.Row
 	for _, r := range rows {
+		// A row that this region cannot read repairs nothing. The error names the key or the upgrade that it needs.
+		if err := formatError(r); err != nil {
+			return nil, err
+		}
 		is, err := j.Row(ctx, r.Gid)
 		if err != nil {
 			return nil, err
