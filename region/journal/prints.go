@@ -15,7 +15,6 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
 	"github.com/lockstep-tx/lockstep/region/slot"
-	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 // Print is the fingerprint of one transaction's row: the first 16 bytes of SHA-256 over everything that is kept of it.
@@ -88,9 +87,6 @@ func printOf(r *engine.Row) Print {
 	return p
 }
 
-const selectWindow = "SELECT id, gid, slot, mode, phase, begun_at, decided_at, finished_at, decision_seq, decision_epoch, decision_chain, " +
-	"finish_seq, finish_epoch, finish_chain, body, closed, progress FROM lockstep_journal "
-
 // Sums gives, by slot, the sum over the transactions that finished in [from, to) (unix ms, by the clock of whoever finished
 // them). It reads the rows themselves, so that it sees what was changed behind the journal's back: the slot is the gid's, for the column
 // may say anything.
@@ -128,7 +124,7 @@ func (j *database) window(ctx context.Context, from, to int64, n int, each func(
 	}
 	h := newHashing(each)
 	defer h.end()
-	return sqlrows.Each(ctx, j.read, j.d.bind(selectWindow+where), args, func(rows *sql.Rows) error {
+	return j.eachRow(ctx, selectRow+where, args, func(rows *sql.Rows) error {
 		s := &stored{}
 		if err := s.scan(rows.Scan); err != nil {
 			return err

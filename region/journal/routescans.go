@@ -186,7 +186,7 @@ func (s *finishScan) rows(ctx context.Context, db *database, from, to int64, lim
 			if s.settled, err = db.overrulings(ctx, ""); err != nil {
 				return err
 			}
-			return db.eachRow(ctx, selectWindow+finishedWithin+" ORDER BY finished_at LIMIT ?", []any{from, to, limit}, func(rows *sql.Rows) error {
+			return db.eachRow(ctx, selectRow+finishedWithin+" ORDER BY finished_at LIMIT ?", []any{from, to, limit}, func(rows *sql.Rows) error {
 				row := &stored{}
 				if err := row.scan(rows.Scan); err != nil || yield(row) {
 					return err

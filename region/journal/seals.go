@@ -2,7 +2,7 @@ package journal
 
 import (
 	"context"
-	"errors"
+	"database/sql"
 	"fmt"
 	"maps"
 	"slices"
@@ -49,31 +49,31 @@ func (j *database) CheckSeals(ctx context.Context, seals map[int]*slot.Seal) (ma
 
 // checkExpired checks forced seals against the chains' positions. Such a seal names a slot's last event, which Trim deletes if
 // the slot has been idle for long. A position advances only over events that this journal has had.
-func (j *database) checkExpired(ctx context.Context, seals map[int]*slot.Seal, checks map[int]SealCheck) (err error) {
+func (j *database) checkExpired(ctx context.Context, seals map[int]*slot.Seal, checks map[int]SealCheck) error {
 	if len(seals) == 0 {
 		return nil
 	}
 	slots := slices.Sorted(maps.Keys(seals))
 	first, last := slots[0], slots[len(slots)-1]
-	rows, err := j.read.QueryContext(ctx, j.d.bind(`SELECT origin, slot, seq, chain FROM lockstep_watermark WHERE slot BETWEEN ? AND ?
-		UNION ALL SELECT origin, slot, seq, chain FROM lockstep_published WHERE slot BETWEEN ? AND ?`), first, last, first, last)
-	if err != nil {
-		return fmt.Errorf("read the chains' positions: %w", err)
-	}
-	defer func() { err = errors.Join(err, rows.Close()) }()
-	for rows.Next() {
+	const positions = `SELECT origin, slot, seq, chain FROM lockstep_watermark WHERE slot BETWEEN ? AND ?
+		UNION ALL SELECT origin, slot, seq, chain FROM lockstep_published WHERE slot BETWEEN ? AND ?`
+	err := j.eachRow(ctx, positions, []any{first, last, first, last}, func(rows *sql.Rows) error {
 		var origin, n int
 		var seq uint64
 		var chain []byte
 		if err := rows.Scan(&origin, &n, &seq, &chain); err != nil {
-			return fmt.Errorf("read a chain's position: %w", err)
+			return err
 		}
 		seal := seals[n]
 		if seal != nil && seal.Epoch.Region() == origin && (seq > seal.Seq || seq == seal.Seq && slot.SealOf(seal.Epoch, seq, chain).Chain == seal.Chain) {
 			checks[n] = SealCheck{Reached: true}
 		}
+		return nil
+	})
+	if err != nil {
+		return fmt.Errorf("read the chains' positions: %w", err)
 	}
-	return rows.Err()
+	return nil
 }
 
 func sealSpan(n int, seal *slot.Seal) Span {

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/record"
+	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
 // The search index has one Bloom filter for each block of journal rows. It is written in the background, so an append costs
@@ -156,30 +157,26 @@ func (j *database) indexBlock(ctx context.Context, first, settled int64) (full b
 }
 
 // filterOf returns a block's stored filter. A block with a damaged record gets none, so the record is found after its repair.
-func (j *database) filterOf(ctx context.Context, first, last int64) (_ []byte, err error) {
-	rows, err := j.read.QueryContext(ctx, j.d.bind("SELECT closed FROM lockstep_journal WHERE id >= ? AND id <= ? AND closed IS NOT NULL"), first, last)
-	if err != nil {
-		return nil, err
-	}
-	defer func() { err = errors.Join(err, rows.Close()) }()
+func (j *database) filterOf(ctx context.Context, first, last int64) ([]byte, error) {
 	terms := map[string]bool{}
-	for rows.Next() {
+	err := j.eachRow(ctx, "SELECT closed FROM lockstep_journal WHERE id >= ? AND id <= ? AND closed IS NOT NULL", []any{first, last}, func(rows *sql.Rows) error {
 		var closed sql.RawBytes
 		if err := rows.Scan(&closed); err != nil {
-			return nil, err
+			return err
 		}
 		tx, err := record.FromParts(closed, nil, record.Head{}, record.Head{}, 0, 0)
-		if errors.Is(err, record.ErrCorrupt) {
-			return nil, nil
-		}
 		if err != nil {
-			return nil, err
+			return err
 		}
 		for _, term := range tx.State.SearchTerms() {
 			terms[term] = true
 		}
+		return nil
+	})
+	if errors.Is(err, record.ErrCorrupt) {
+		return nil, nil
 	}
-	if err := rows.Err(); err != nil {
+	if err != nil {
 		return nil, err
 	}
 	return record.Encrypt(purposeBloom, append([]byte{bloomVersion}, newBloom(terms)...))
@@ -193,28 +190,24 @@ type indexedBlock struct {
 
 // blocksFrom returns some blocks, newest first, starting with the one that covers an id or else the next lower one.
 // It leaves out a block whose last row is gone, because SQLite may have reused its ids.
-func (j *database) blocksFrom(ctx context.Context, id int64) (blocks []indexedBlock, err error) {
-	rows, err := j.read.QueryContext(ctx, j.d.bind(`SELECT first_id, last_id, terms FROM lockstep_search s
+func (j *database) blocksFrom(ctx context.Context, id int64) ([]indexedBlock, error) {
+	blocks, err := sqlrows.Collect(ctx, j.read, j.d.bind(`SELECT first_id, last_id, terms FROM lockstep_search s
 		WHERE last_id <= coalesce((SELECT min(last_id) FROM lockstep_search WHERE last_id >= ?), ?) AND first_id <= ?
-		AND last_gid = (SELECT gid FROM lockstep_journal WHERE id = s.last_id) ORDER BY last_id DESC LIMIT 128`), id, id, id)
+		AND last_gid = (SELECT gid FROM lockstep_journal WHERE id = s.last_id) ORDER BY last_id DESC LIMIT 128`), []any{id, id, id}, scanBlock)
 	if err != nil && (j.d.noTable(err) || j.d.noRight(err)) {
 		return nil, nil // UpdateSearchIndex reports it.
 	}
-	if err != nil {
-		return nil, err
+	return blocks, err
+}
+
+func scanBlock(rows *sql.Rows, block *indexedBlock) error {
+	var stored []byte
+	if err := rows.Scan(&block.first, &block.last, &stored); err != nil {
+		return err
 	}
-	defer func() { err = errors.Join(err, rows.Close()) }()
-	for rows.Next() {
-		var block indexedBlock
-		var stored []byte
-		if err := rows.Scan(&block.first, &block.last, &stored); err != nil {
-			return nil, err
-		}
-		// Without a readable filter, the search reads the block's rows.
-		if plain, err := record.Decrypt(purposeBloom, stored); err == nil && len(plain) > 0 && plain[0] == bloomVersion {
-			block.terms = plain[1:]
-		}
-		blocks = append(blocks, block)
+	// Without a readable filter, the search reads the block's rows.
+	if plain, err := record.Decrypt(purposeBloom, stored); err == nil && len(plain) > 0 && plain[0] == bloomVersion {
+		block.terms = plain[1:]
 	}
-	return blocks, rows.Err()
+	return nil
 }

@@ -2,7 +2,7 @@ package journal
 
 import (
 	"context"
-	"errors"
+	"database/sql"
 	"fmt"
 	"slices"
 	"strings"
@@ -26,25 +26,24 @@ func (j *database) summarize(ctx context.Context, before int64, limit int) (int6
 
 // expiredSummaries returns the ids of expired rows, and each id followed by its row's summary.
 func (j *database) expiredSummaries(ctx context.Context, before int64, limit int) (ids, summaries []any, err error) {
-	rows, err := j.read.QueryContext(ctx, j.d.bind(selectRow+"WHERE "+expired+" ORDER BY finished_at LIMIT ?"), before, limit)
-	if err != nil {
-		return nil, nil, fmt.Errorf("read expired rows: %w", err)
-	}
-	defer func() { err = errors.Join(err, rows.Close()) }()
-	for rows.Next() {
+	err = j.eachRow(ctx, selectRow+"WHERE "+expired+" ORDER BY finished_at LIMIT ?", []any{before, limit}, func(rows *sql.Rows) (err error) {
 		var s stored
 		if err := s.scan(rows.Scan); err != nil {
-			return nil, nil, fmt.Errorf("read an expired row: %w", err)
+			return err
 		}
 		var summary []byte
 		// An unreadable record gets no summary. Its payloads must still expire, and it must not block the rows behind it.
 		if tx, unreadable := s.tx(); unreadable == nil {
 			if summary, err = tx.Summary(); err != nil {
-				return nil, nil, fmt.Errorf("summarize %q: %w", s.row.Gid, err)
+				return fmt.Errorf("summarize %q: %w", s.row.Gid, err)
 			}
 		}
 		ids = append(ids, s.id)
 		summaries = append(summaries, s.id, summary)
+		return nil
+	})
+	if err != nil {
+		return nil, nil, fmt.Errorf("read expired rows: %w", err)
 	}
-	return ids, summaries, rows.Err()
+	return ids, summaries, nil
 }
