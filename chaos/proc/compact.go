@@ -47,7 +47,7 @@ func JoinedPayments(more func() []string) Service {
 	s := PaymentService
 	s.Gateway = true
 	s.Args = func(listen, db, coordinator string) []string {
-		args := []string{"payments", "--listen", listen, "--db", db, "--coordinator", coordinator}
+		args := local.Participants("payments", db, listen).With("--coordinator", coordinator).Args
 		if more != nil {
 			args = append(args, more()...)
 		}
@@ -60,7 +60,7 @@ func JoinedPayments(more func() []string) Service {
 var PaymentService = Service{
 	Name: "payments", AccountField: "account", Program: "lockstep-participants", Ready: "/healthz",
 	Args: func(listen, db, coordinator string) []string {
-		return []string{"serve", "--replicated", "--listen", listen, "--db", db, "--coordinator", coordinator}
+		return local.Participants("serve", db, listen).With("--replicated", "--coordinator", coordinator).Args
 	},
 }
 

@@ -59,14 +59,14 @@ func (b *builder) walletCommand(i int, r *Region, listen string) []string {
 	if r.DB == "" {
 		r.DB = "sqlite:" + filepath.Join(b.dataDir(r, Wallet, ""), "wallet-"+r.Name+".db")
 	}
-	command := []string{"lockstep-participants", "wallet", "--db", r.DB, "--listen", listen}
+	wallet := local.Participants("wallet", r.DB, listen)
 	for _, db := range r.moreDBs {
-		command = append(command, "--db", db)
+		wallet = wallet.With("--db", db)
 	}
 	if r.Barrier != "" {
-		command = append(command, "--barrier-schema", r.Barrier)
+		wallet = wallet.With("--barrier-schema", r.Barrier)
 	}
-	return command
+	return append([]string{wallet.Program}, wallet.Args...)
 }
 
 // endpoint returns the URL to register for a participant. A tap reads plain HTTP, so TLS ends before it and starts again after it.

@@ -7,8 +7,7 @@
 // repair can be repeated.
 //
 // Tier 1 compares the heads of chains, tier 2 sums of fingerprints over the journals' rows, tier 3 decisions with barrier
-// rows and books. It is tested with regions whose databases are changed behind their backs, and under lag. Source: DESIGN
-// section 9, multi-region reference section 5.
+// rows and books. It is tested with regions whose databases are changed behind their backs, and under lag.
 package reconcile
 
 import (

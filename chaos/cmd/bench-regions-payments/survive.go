@@ -14,7 +14,7 @@ import (
 	"github.com/lockstep-tx/lockstep/chaos/proc"
 )
 
-// This file measures the outages of package retries under lockstep serve --survive region.
+// This file measures the outages of package schedules under lockstep serve --survive region.
 
 type surviveCmd struct {
 	Rows      []string      `help:"Measure only these of ${enum}." enum:"${rows}" placeholder:"ROW"`

@@ -12,6 +12,8 @@ import (
 	"os"
 	"strings"
 	"time"
+
+	"github.com/lockstep-tx/lockstep/deploy/local/web"
 )
 
 // HTTP is a client that keeps its connections open. It uses no proxy.
@@ -70,23 +72,15 @@ func (h HTTP) send(ctx context.Context, method, url string, header http.Header, 
 }
 
 // Fetch returns the body of a GET request that answers 200.
-func (h HTTP) Fetch(ctx context.Context, url string) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(ctx, 30*time.Minute)
-	defer cancel()
-	response, err := h.Send(ctx, http.MethodGet, url, "", "")
-	if err == nil && response.Status != http.StatusOK {
-		err = fmt.Errorf("GET %s: %s", url, response)
-	}
-	return response.Body, err
-}
+func (h HTTP) Fetch(ctx context.Context, url string) ([]byte, error) { return h.get(url).Read(ctx) }
 
 // FetchJSON decodes the body of a GET request.
 func (h HTTP) FetchJSON(ctx context.Context, url string, into any) error {
-	body, err := h.Fetch(ctx, url)
-	if err != nil {
-		return err
-	}
-	return json.Unmarshal(body, into)
+	return h.get(url).Decode(ctx, into)
+}
+
+func (h HTTP) get(url string) web.Request {
+	return web.Request{Client: h.Client, URL: url, Limit: 30 * time.Minute}
 }
 
 // SaveProfile writes a CPU profile of the coordinator with the given admin URL.

@@ -107,11 +107,13 @@ func TestExample(t *testing.T) {
 	t.Run("pays a Go participant", func(t *testing.T) {
 		// The Go SDK must accept the barrier tables that the starter has created.
 		wallet := "http://" + addrs[1]
-		must(t, start(t, filepath.Join(bin, "lockstep-participants"), "wallet", "--listen", addrs[1], "--db", address, "--barrier-schema", schema).
-			AwaitHTTP(t.Context(), wallet+"/healthz", startLimit))
-		must(t, start(t, filepath.Join(bin, "lockstep"), "serve", "--embedded", "--data-dir", "data", "--http-addr", addrs[2], "--grpc-addr", addrs[3],
-			"--admin-addr", addrs[4], "--branch-ca", ca.cert, "--branch-cert", coordinator.cert, "--branch-key", coordinator.key).
-			AwaitHTTP(t.Context(), "http://"+addrs[4]+"/readyz", startLimit))
+		for _, command := range []local.Command{
+			local.Participants("wallet", address, addrs[1]).With("--barrier-schema", schema),
+			local.Embedded("data", local.Addresses{HTTP: addrs[2], GRPC: addrs[3], Admin: addrs[4]}).
+				With("--branch-ca", ca.cert, "--branch-cert", coordinator.cert, "--branch-key", coordinator.key),
+		} {
+			must(t, start(t, filepath.Join(bin, command.Program), command.Args...).AwaitHTTP(t.Context(), command.Ready, startLimit))
+		}
 		request(t, http.DefaultClient, wallet+"/accounts", `{"id":"shop","balance":0,"currency":"CNY"}`)
 
 		down := "http://" + addrs[5]

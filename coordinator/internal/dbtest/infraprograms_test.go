@@ -24,9 +24,9 @@ func startCoordinator(t *testing.T, dataDir, journalURL string) coordinator {
 func startCoordinatorWith(t *testing.T, dataDir, journalFlag string) coordinator {
 	lockstep, _ := programs(t)
 	c := coordinator{t: t, http: freeAddr(t), admin: freeAddr(t)}
-	c.Process = start(t, c.admin, lockstep, "serve", "--embedded", "--data-dir", dataDir, journalFlag,
-		"--http-addr", c.http, "--grpc-addr", freeAddr(t), "--admin-addr", c.admin)
-	must(t, c.AwaitHTTP(t.Context(), "http://"+c.admin+"/readyz", time.Minute))
+	command := local.Embedded(dataDir, local.Addresses{HTTP: c.http, GRPC: freeAddr(t), Admin: c.admin}).With(journalFlag)
+	c.Process = start(t, c.admin, append([]string{lockstep}, command.Args...)...)
+	must(t, c.AwaitHTTP(t.Context(), command.Ready, time.Minute))
 	return c
 }
 
@@ -50,7 +50,7 @@ func (c coordinator) commit(gid string, in database) {
 func startWallet(t *testing.T, url string) string {
 	_, participants := programs(t)
 	addr := freeAddr(t)
-	start(t, addr, participants, "wallet", "--listen", addr, "--db", url)
+	start(t, addr, append([]string{participants}, local.Participants("wallet", url, addr).Args...)...)
 	return "http://" + addr
 }
 

@@ -53,7 +53,8 @@ func newDeployment(t *testing.T) *deployment {
 	d.cli("region", "init")
 	for _, r := range []*region{d.east, d.west} {
 		d.startBroker(r)
-		start(t, program(t, "lockstep-participants"), "payments", "--db", "sqlite:"+r.dir+"/shop", "--listen", r.shop, "--gateway-listen", r.gateway, "--coordinator", r.grpc)
+		payments := local.Participants("payments", "sqlite:"+r.dir+"/shop", r.shop).With("--gateway-listen", r.gateway, "--coordinator", r.grpc)
+		start(t, program(t, payments.Program), payments.Args...)
 	}
 	d.cli("participant", "set", "payments", "--placement", "replicated", "--account-field", "account", "--endpoint", "east=http://"+d.east.shop+",west=http://"+d.west.shop)
 	d.cli("participant", "set", "gateway", "--placement", "replicated", "--account-field", "account", "--endpoint", "east=http://"+d.east.gateway+",west=http://"+d.west.gateway)
@@ -76,9 +77,9 @@ func (d *deployment) serve(r *region, flags ...string) {
 		store = []string{"--embedded", "--data-dir", r.dir + "/data"}
 	}
 	flags = append(flags, store...)
-	r.coordinator = start(d.t, program(d.t, "lockstep"), append([]string{"serve", "--region", r.name,
-		"--regions-file", r.file, "--grpc-addr", r.grpc, "--http-addr", r.http, "--admin-addr", r.admin}, flags...)...)
-	request(d.t, "http://"+r.admin+"/readyz", "")
+	command := local.Coordinator(local.Addresses{HTTP: r.http, GRPC: r.grpc, Admin: r.admin}).InRegion(r.name, r.file).With(flags...)
+	r.coordinator = start(d.t, program(d.t, command.Program), command.Args...)
+	request(d.t, command.Ready, "")
 }
 
 // failOver forces east's slots over to west.
