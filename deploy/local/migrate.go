@@ -1,7 +1,6 @@
 package local
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -31,7 +30,7 @@ func (p Placeholders) Migrate(ctx context.Context, command, env []string, bin, l
 	err = process.Wait(ctx)
 	output, readErr := maskLog(log)
 	if err != nil {
-		return errors.Join(fmt.Errorf("migrate failed in %s (%w): %s", p.Region, err, bytes.TrimSpace(output[max(0, len(output)-2000):])), readErr)
+		return errors.Join(fmt.Errorf("migrate failed in %s (%w): %s", p.Region, err, lastLines(output)), readErr)
 	}
 	return readErr
 }

@@ -176,7 +176,7 @@ func (n *Node) Signal(s syscall.Signal) error {
 	if !n.Alive() {
 		return fmt.Errorf("%s does not run", n.Name)
 	}
-	return n.Process().Cmd.Process.Signal(s)
+	return n.Process().signalGroup(s)
 }
 
 // State returns its letter in the process table, such as T for stopped.

@@ -39,7 +39,7 @@ type Spec struct {
 
 func (s *Spec) logPath() string { return cmp.Or(s.Log, filepath.Join(s.Dir, s.Name+".log")) }
 
-// Process is a started child. Its methods are safe for concurrent use.
+// Process is a started child. Signals also reach its descendants, unless they leave its process group. Its methods are safe for concurrent use.
 type Process struct {
 	Name string
 	PID  int
@@ -49,6 +49,10 @@ type Process struct {
 
 	done chan struct{}
 	err  error // the result of Cmd.Wait, once done is closed
+	// groupDone is closed after done, when the descendants have ended too.
+	groupDone chan struct{}
+	// logStart is the length of the log before this start.
+	logStart int64
 }
 
 // spawner runs every fork on one thread that never ends, because the kernel kills a child when the thread that forked it ends.
@@ -116,6 +120,10 @@ func Start(s Spec) (*Process, error) {
 	if err != nil {
 		return nil, fmt.Errorf("log of %s: %w", s.Name, err)
 	}
+	logStart, err := log.Seek(0, io.SeekEnd)
+	if err != nil {
+		return nil, errors.Join(fmt.Errorf("log of %s: %w", s.Name, err), log.Close())
+	}
 	cmd := exec.Command(s.Path, s.Args...)
 	cmd.Dir, cmd.Env = s.Dir, append(os.Environ(), s.Env...)
 	cmd.Stdout, cmd.Stderr = log, log
@@ -125,10 +133,12 @@ func Start(s Spec) (*Process, error) {
 	if err := errors.Join(spawn(cmd, s.Space), log.Close()); err != nil {
 		return nil, fmt.Errorf("start %s: %w", s.Name, err)
 	}
-	p := &Process{Name: s.Name, PID: cmd.Process.Pid, Log: s.logPath(), Cmd: cmd, done: make(chan struct{})}
+	p := &Process{Name: s.Name, PID: cmd.Process.Pid, Log: s.logPath(), Cmd: cmd, done: make(chan struct{}), groupDone: make(chan struct{}), logStart: logStart}
 	go func() {
 		p.err = cmd.Wait()
 		close(p.done)
+		awaitGroup(p.PID)
+		close(p.groupDone)
 	}()
 	return p, nil
 }
@@ -142,7 +152,7 @@ func (p *Process) Stop() error { return p.stop(10 * time.Second) }
 func (p *Process) stop(grace time.Duration) error {
 	p.signal(syscall.SIGTERM)
 	select {
-	case <-p.done:
+	case <-p.groupDone:
 		return nil
 	case <-time.After(grace):
 	}
@@ -153,11 +163,11 @@ func (p *Process) stop(grace time.Duration) error {
 // Kill sends SIGKILL, and returns once the process has ended.
 func (p *Process) Kill() {
 	p.signal(syscall.SIGKILL)
-	<-p.done
+	<-p.groupDone
 }
 
 func (p *Process) signal(sig syscall.Signal) {
-	if err := p.Cmd.Process.Signal(sig); err != nil && !errors.Is(err, os.ErrProcessDone) {
+	if err := p.signalGroup(sig); err != nil && !errors.Is(err, os.ErrProcessDone) {
 		slog.Warn("a signal could not be sent", "process", p.Name, "err", err)
 	}
 }

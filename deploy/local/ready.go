@@ -68,9 +68,19 @@ func (p *Process) endedEarly() error {
 	return p.withLog(fmt.Errorf("%s ended before it was ready (%v)", p.Name, p.Cmd.ProcessState))
 }
 
-// withLog adds the end of the log to an error.
+// withLog adds the end of this start's output to an error.
 func (p *Process) withLog(err error) error {
 	text, readErr := os.ReadFile(p.Log)
-	text = maskPasswords(text)
-	return errors.Join(fmt.Errorf("%w; %s ends with: %s", err, p.Log, bytes.TrimSpace(text[max(0, len(text)-2000):])), readErr)
+	text = text[min(p.logStart, int64(len(text))):]
+	return errors.Join(fmt.Errorf("%w; %s ends with: %s", err, p.Log, lastLines(maskPasswords(text))), readErr)
+}
+
+// lastLines returns up to 2,000 bytes. They begin with a whole line if one fits.
+func lastLines(text []byte) []byte {
+	text = bytes.TrimSpace(text)
+	end := text[max(0, len(text)-2000):]
+	if len(end) < len(text) {
+		return end[bytes.IndexByte(end, '\n')+1:]
+	}
+	return end
 }

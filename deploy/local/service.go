@@ -70,6 +70,11 @@ func (d *Deployment) StartService(ctx context.Context, s *Service) error {
 		d.sharedStart.Lock()
 		defer d.sharedStart.Unlock()
 	}
+	for _, n := range withoutNil([]*Node{s.application, s.Node}) {
+		if !n.Alive() && !n.Refuses() { // The other program would make it look ready.
+			return fmt.Errorf("%s: %s: address already in use; stop the program that listens there", n.Name, n.Listens)
+		}
+	}
 	if s.migrate != nil && !s.Alive() {
 		if err := s.migrate(ctx); err != nil {
 			return fmt.Errorf("%s: %w", s.Name, err)
