@@ -16,6 +16,7 @@ import (
 	"text/tabwriter"
 
 	"github.com/lockstep-tx/lockstep/deploy/local"
+	"github.com/lockstep-tx/lockstep/region/atomicfile"
 )
 
 // Config configures Run.
@@ -76,6 +77,7 @@ func (d *dev) run(ctx context.Context, c Config) (err error) {
 		return errors.Join(fmt.Errorf("--db: %w", err), control.Close())
 	}
 	defer func() {
+		err = errors.Join(err, os.RemoveAll(d.envFile()))
 		d.stop()
 		err = errors.Join(err, d.cleanUp(context.WithoutCancel(ctx), c.Keep || existed || err != nil))
 	}()
@@ -85,6 +87,9 @@ func (d *dev) run(ctx context.Context, c Config) (err error) {
 	if err := d.writeEnv(); err != nil {
 		return errors.Join(err, control.Close())
 	}
+	running, end := context.WithCancel(ctx)
+	defer end()
+	go d.reportExits(running)
 	return errors.Join(d.describe(), d.serve(ctx, control))
 }
 
@@ -113,13 +118,14 @@ func (d *dev) addressNames() []string {
 
 func (d *dev) address(words ...string) string { return d.state.Addresses[strings.Join(words, " ")] }
 func (d *dev) regionsFile() string            { return filepath.Join(d.Dir, "regions.yaml") }
+func (d *dev) envFile() string                { return filepath.Join(d.Dir, "env") }
 
 func (d *dev) region(name string) *local.Region {
 	return d.launcher.Regions[slices.Index(devRegions, name)]
 }
 
 func (d *dev) start(ctx context.Context) (err error) {
-	if err := errors.Join(d.state.save(d.Dir), os.RemoveAll(filepath.Join(d.Dir, "env")), d.plan()); err != nil {
+	if err := errors.Join(d.state.save(d.Dir), os.RemoveAll(d.envFile()), d.plan()); err != nil {
 		return err
 	}
 	if err := d.launcher.Start(ctx); err != nil || d.state.Lost != "" {
@@ -176,7 +182,7 @@ func (d *dev) writeEnv() error {
 			text += fmt.Sprintf("export %s_DB_%s=%s\n", strings.ToUpper(region), s.variable(), shellQuoted(address))
 		}
 	}
-	return os.WriteFile(filepath.Join(d.Dir, "env"), []byte(text), 0o600)
+	return atomicfile.WritePrivate(d.envFile(), text)
 }
 
 func (s service) variable() string { return strings.ToUpper(strings.ReplaceAll(s.Name, "-", "_")) }
@@ -191,7 +197,7 @@ func (d *dev) describe() error {
 	}
 	_, err := io.WriteString(table, rows)
 	err = errors.Join(err, table.Flush())
-	d.say("\nThese addresses, and the regions file for lockstep commands, are in %s.", filepath.Join(d.Dir, "env"))
+	d.say("\nThese addresses, and the regions file for lockstep commands, are in %s.", d.envFile())
 	if d.state.Lost != "" {
 		d.say("Region %[1]s is still lost. Bring it back with: lockstep dev return %[1]s", d.state.Lost)
 	} else {

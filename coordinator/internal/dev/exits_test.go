@@ -1,0 +1,31 @@
+package dev
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+)
+
+func TestDevReportsACrashAndRemovesItsAddresses(t *testing.T) {
+	d, dir := new(dev), filepath.Join(t.TempDir(), "dev")
+	_, stop := startDev(t, d, Config{Lockstep: program(t), Dir: dir, Keep: true})
+	_, err := Ask(t.Context(), dir, Request{Region: "east", Manual: true})
+	noError(t, err)
+	d.region("west").Broker.Process().Kill()
+	const report = "west/broker has ended (signal: killed)"
+	for deadline := time.Now().Add(time.Minute); !strings.Contains(fmt.Sprint(d.Out), report) && time.Now().Before(deadline); {
+		time.Sleep(50 * time.Millisecond)
+	}
+	stop()
+	if out := fmt.Sprint(d.Out); !strings.Contains(out, report) || strings.Count(out, "has ended") != 1 {
+		t.Errorf("want one report, for the crash:\n%s", out)
+	}
+	if _, err := os.Stat(filepath.Join(dir, "env")); !errors.Is(err, fs.ErrNotExist) {
+		t.Errorf("a script would take the stopped regions for ready: %v", err)
+	}
+}
