@@ -42,6 +42,20 @@ func TestARepairWithAnUnreadableRowNamesTheFormat(t *testing.T) {
 	})
 }
 
+func TestAnUnreadableRowDoesNotStopTheRepairOfOthers(t *testing.T) {
+	onEach(t, func(t *testing.T, url string) {
+		j, row := open(t, url), payments("p", 1)[0]
+		newer := inNewerFormat(t, &payments("q", 1)[0], record.Head{Seq: 7})
+		refused, err := j.Restore(t.Context(), &row, &newer)
+		if err != nil || !slices.Equal(refused, []*engine.Row{&newer}) {
+			t.Errorf("%d refused and %v, want only the unreadable row", len(refused), err)
+		}
+		if tx, err := j.Get(t.Context(), row.Gid); err != nil || tx == nil {
+			t.Errorf("the readable row was not restored: %v", err)
+		}
+	})
+}
+
 func TestRowOfNewerFormatIsNeitherSkippedNorRepaired(t *testing.T) {
 	onEach(t, func(t *testing.T, url string) {
 		j, row := open(t, url), payments("p", 1)[0]

@@ -173,10 +173,6 @@ func (c *continuing) before(ctx context.Context, e *record.Event) (*record.Head,
 func (j *database) Restore(ctx context.Context, rows ...*engine.Row) (refused []*engine.Row, err error) {
 	var missing []*engine.Row
 	for _, r := range rows {
-		// A row that this region cannot read repairs nothing. The error names the key or the upgrade that it needs.
-		if err := formatError(r); err != nil {
-			return nil, err
-		}
 		is, err := j.Row(ctx, r.Gid)
 		if err != nil {
 			return nil, err

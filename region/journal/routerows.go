@@ -159,6 +159,12 @@ func (j *Journal) Sound(ctx context.Context, r *engine.Row) (bool, error) {
 
 // Restore inserts or replaces the rows that are Sound together, and returns the others.
 func (j *Journal) Restore(ctx context.Context, rows ...*engine.Row) ([]*engine.Row, error) {
+	// A repair first sends its row alone, and learns which key or upgrade it needs. In a group, an unreadable row must not stop the others.
+	if len(rows) == 1 {
+		if err := formatError(rows[0]); err != nil {
+			return nil, err
+		}
+	}
 	parts, used := divide(j, rows, func(r *engine.Row) int { return slotOfGid(r.Gid) })
 	return concat(gather(ctx, used, func(ctx context.Context, db *database) ([]*engine.Row, error) {
 		return db.Restore(ctx, parts[db.index]...)
