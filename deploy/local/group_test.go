@@ -19,7 +19,7 @@ func wrappedService(t *testing.T) (*Deployment, *Service) {
 	a, err := FreeAddrs(1)
 	noError(t, err)
 	d := &Deployment{Bin: bin, Dir: t.TempDir()}
-	s, err := d.Service("app", Recipe{Command: []string{"sh", "-c", `"$0" "$@"; echo done`,
+	s, err := d.Service("app", Recipe{Ready: "/healthz", Command: []string{"sh", "-c", `"$0" "$@"; echo done`,
 		filepath.Join(bin, "lockstep-participants"), "wallet", "--db", "sqlite:{dir}/db", "--listen", "{listen}"},
 	}, Placeholders{Listen: a[0], Dir: t.TempDir()})
 	noError(t, err)
@@ -28,14 +28,31 @@ func wrappedService(t *testing.T) (*Deployment, *Service) {
 }
 
 func TestAServiceEndsWithTheScriptThatStartedIt(t *testing.T) {
-	for name, end := range map[string]func(*Process) error{"Kill": func(p *Process) error { p.Kill(); return nil }, "Stop": (*Process).Stop} {
+	for name, end := range map[string]func(*Service){
+		"Kill":      (*Service).Kill,
+		"Stop":      func(s *Service) { noError(t, s.Process().Stop()) },
+		"Terminate": func(s *Service) { t.Log("the script:", s.Terminate(t.Context())) },
+	} {
 		d, s := wrappedService(t)
 		noError(t, d.StartService(t.Context(), s))
-		noError(t, end(s.Process()))
+		end(s)
 		if !s.Refuses() {
 			t.Errorf("the service still listens after %s", name)
 			noError(t, syscall.Kill(-s.PID(), syscall.SIGKILL))
 		}
+	}
+}
+
+func TestARestartEndsWhatADeadScriptHasLeft(t *testing.T) {
+	d, s := wrappedService(t)
+	noError(t, d.StartService(t.Context(), s))
+	first := s.Process()
+	defer first.Kill()
+	noError(t, first.Cmd.Process.Kill())
+	<-first.Done()
+	noError(t, s.Start(t.Context()))
+	if groupRuns(first.PID) {
+		t.Error("the first service still runs")
 	}
 }
 

@@ -3,6 +3,7 @@ package local
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"path/filepath"
 	"slices"
@@ -37,6 +38,9 @@ type Node struct {
 func (n *Node) Launch() error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+	if n.current != nil && n.current.HasEnded() {
+		n.current.Kill() // Its descendants may still hold the address.
+	}
 	p, err := Start(n.Spec)
 	if err != nil {
 		return err
@@ -154,21 +158,19 @@ func (n *Node) Terminate(ctx context.Context) error {
 	if err := n.Signal(syscall.SIGTERM); err != nil {
 		return err
 	}
-	return n.Process().Wait(ctx)
+	p := n.Process()
+	select {
+	case <-p.groupDone:
+		return p.err
+	case <-ctx.Done():
+		return errors.Join(ctx.Err(), p.Stop())
+	}
 }
 
 // Alive reports whether it has started and not ended.
 func (n *Node) Alive() bool {
 	p := n.Process()
-	if p == nil {
-		return false
-	}
-	select {
-	case <-p.Done():
-		return false
-	default:
-		return true
-	}
+	return p != nil && !p.HasEnded()
 }
 
 // Signal sends a signal to the running process.

@@ -146,6 +146,16 @@ func Start(s Spec) (*Process, error) {
 // Done is closed when the process has ended.
 func (p *Process) Done() <-chan struct{} { return p.done }
 
+// HasEnded reports whether Done is closed.
+func (p *Process) HasEnded() bool {
+	select {
+	case <-p.done:
+		return true
+	default:
+		return false
+	}
+}
+
 // Stop sends SIGTERM, and returns once the process has ended. After ten seconds it kills it, and returns ErrNotStopped.
 func (p *Process) Stop() error { return p.stop(10 * time.Second) }
 

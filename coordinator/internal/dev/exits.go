@@ -32,8 +32,8 @@ func (d *dev) exited() (all []*local.Process) {
 		}
 	}
 	for _, n := range nodes {
-		if !n.Alive() {
-			all = append(all, n.Process())
+		if p := n.Process(); p != nil && p.HasEnded() {
+			all = append(all, p)
 		}
 	}
 	return all
