@@ -126,6 +126,11 @@ func TestARegionIsRebuiltFromNothing(t *testing.T) {
 	t.Logf("%d transactions were in doubt", doubt)
 	l.stop()
 	l.wg.Wait()
+	// The failback has waived this wait. Until it ends, a scan correctly reports the records that east still lacks.
+	eventually(t, 60*time.Second, "east has restored its own history in the other slots", func() bool {
+		var status struct{ Returning int }
+		return json.Unmarshal([]byte(d.coord["east"].get("/v1/region/status")), &status) == nil && status.Returning == 0
+	})
 	d.fromNothing(l)
 }
 
