@@ -46,13 +46,18 @@ func TestAServiceEndsWithTheScriptThatStartedIt(t *testing.T) {
 func TestARestartEndsWhatADeadScriptHasLeft(t *testing.T) {
 	d, s := wrappedService(t)
 	noError(t, d.StartService(t.Context(), s))
-	first := s.Process()
-	defer first.Kill()
-	noError(t, first.Cmd.Process.Kill())
-	<-first.Done()
-	noError(t, s.Start(t.Context()))
-	if groupRuns(first.PID) {
-		t.Error("the first service still runs")
+	for name, restart := range map[string]func() error{
+		"Start":        func() error { return s.Start(t.Context()) },
+		"StartService": func() error { return d.StartService(t.Context(), s) },
+	} {
+		first := s.Process()
+		t.Cleanup(first.Kill)
+		noError(t, first.Cmd.Process.Kill())
+		<-first.Done()
+		noError(t, restart())
+		if groupRuns(first.PID) {
+			t.Errorf("the first service still runs after %s", name)
+		}
 	}
 }
 

@@ -36,11 +36,9 @@ type Node struct {
 
 // Launch starts it without waiting.
 func (n *Node) Launch() error {
+	n.endLeftovers()
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.current != nil && n.current.HasEnded() {
-		n.current.Kill() // Its descendants may still hold the address.
-	}
 	p, err := Start(n.Spec)
 	if err != nil {
 		return err
@@ -48,6 +46,13 @@ func (n *Node) Launch() error {
 	n.current = p
 	n.isKilled = false
 	return nil
+}
+
+// endLeftovers kills the descendants of a process that has ended, because they may still hold its address.
+func (n *Node) endLeftovers() {
+	if p := n.Process(); p != nil && p.HasEnded() {
+		p.Kill()
+	}
 }
 
 // Start starts it, and waits until it is ready.

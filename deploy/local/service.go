@@ -71,6 +71,7 @@ func (d *Deployment) StartService(ctx context.Context, s *Service) error {
 		defer d.sharedStart.Unlock()
 	}
 	for _, n := range withoutNil([]*Node{s.application, s.Node}) {
+		n.endLeftovers()
 		if !n.Alive() && !n.Refuses() { // The other program would make it look ready.
 			return fmt.Errorf("%s: %s: address already in use; stop the program that listens there", n.Name, n.Listens)
 		}
