@@ -27,16 +27,14 @@ func noError(t *testing.T, err error) {
 func startDev(t *testing.T, d *dev, c Config) (addresses map[string]string, stop func()) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(context.WithoutCancel(t.Context())) // A cleanup may still use the deployment.
-	out, ended := &lines{}, make(chan error, 1)
+	out, ended := &lines{written: make(chan struct{}, 1)}, make(chan error, 1)
 	c.Out = out
-	go func() { ended <- d.run(ctx, c) }()
-	for !strings.Contains(out.String(), "Ready.") {
-		select {
-		case err := <-ended:
-			cancel()
-			t.Fatalf("%v\n%s", err, out)
-		case <-time.After(20 * time.Millisecond):
-		}
+	go func() {
+		ended <- d.run(ctx, c)
+		cancel()
+	}()
+	if !out.await(ctx, "Ready.") {
+		t.Fatalf("%v\n%s", <-ended, out)
 	}
 	state, err := readDevState(c.Dir)
 	noError(t, err)
@@ -134,9 +132,31 @@ func program(t *testing.T) string {
 
 // lines is an output that several goroutines write to.
 type lines struct {
-	mu  sync.Mutex
-	buf bytes.Buffer
+	mu      sync.Mutex
+	buf     bytes.Buffer
+	written chan struct{}
 }
 
-func (l *lines) Write(b []byte) (int, error) { l.mu.Lock(); defer l.mu.Unlock(); return l.buf.Write(b) }
-func (l *lines) String() string              { l.mu.Lock(); defer l.mu.Unlock(); return l.buf.String() }
+func (l *lines) Write(b []byte) (int, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	select {
+	case l.written <- struct{}{}:
+	default:
+	}
+	return l.buf.Write(b)
+}
+
+func (l *lines) String() string { l.mu.Lock(); defer l.mu.Unlock(); return l.buf.String() }
+
+// await reports whether text was written before ctx ended.
+func (l *lines) await(ctx context.Context, text string) bool {
+	for !strings.Contains(l.String(), text) {
+		select {
+		case <-l.written:
+		case <-ctx.Done():
+			return false
+		}
+	}
+	return true
+}

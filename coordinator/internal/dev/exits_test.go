@@ -1,6 +1,7 @@
 package dev
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -18,11 +19,11 @@ func TestDevReportsACrashAndRemovesItsAddresses(t *testing.T) {
 	noError(t, err)
 	d.region("west").Broker.Process().Kill()
 	const report = "west/broker has ended (signal: killed)"
-	for deadline := time.Now().Add(time.Minute); !strings.Contains(fmt.Sprint(d.Out), report) && time.Now().Before(deadline); {
-		time.Sleep(50 * time.Millisecond)
-	}
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	isReported := d.Out.(*lines).await(ctx, report)
 	stop()
-	if out := fmt.Sprint(d.Out); !strings.Contains(out, report) || strings.Count(out, "has ended") != 1 {
+	if out := fmt.Sprint(d.Out); !isReported || strings.Count(out, "has ended") != 1 {
 		t.Errorf("want one report, for the crash:\n%s", out)
 	}
 	if _, err := os.Stat(filepath.Join(dir, "env")); !errors.Is(err, fs.ErrNotExist) {
