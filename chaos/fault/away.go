@@ -32,10 +32,7 @@ func (w Away) Inject(ctx context.Context, e Env) (Active, error) {
 		return a, err
 	}
 	a.said, a.none = until(ctx, e.wait(15*time.Second), func() (Evidence, bool, error) {
-		n := 0
-		for _, r := range e.Deployment.Regions {
-			n += r.Tap.Count(a.newOwners)
-		}
+		n := e.calls(a.newOwners)
 		return Evidence{fmt.Sprintf("slots were handed over, and their new owner has finished %d branches in them", n), map[string]int64{"ended": int64(n)}}, n > 0, nil
 	})
 	return a, nil

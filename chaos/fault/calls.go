@@ -52,11 +52,8 @@ func (a *changed) set(r tap.Rules) {
 	}
 }
 
-func (a *changed) count() (n int64) {
-	for _, region := range a.e.Deployment.Regions {
-		n += int64(region.Tap.Count(func(c *tap.Call) bool { return c.Start >= a.since && a.c.Proof(c) }))
-	}
-	return n
+func (a *changed) count() int64 {
+	return int64(a.e.calls(func(c *tap.Call) bool { return c.Start >= a.since && a.c.Proof(c) }))
 }
 
 func (a *changed) Effective(ctx context.Context) (Evidence, error) {

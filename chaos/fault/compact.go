@@ -35,15 +35,10 @@ func (c Compacted) disabled() Fault { c.off = true; return c }
 func (c Compacted) Inject(_ context.Context, e Env) (Active, error) {
 	r := e.Deployment.Regions[0]
 	a := &forgotten{e: e, n: r.Coordinators[0], etcd: r.Etcd[0].Addr, heir: r.Admin[1], before: held(r.Admin[1]), links: r.EtcdLinks[0], brief: c.Brief, off: c.off}
-	for _, k := range a.links {
-		if c.off {
-			break
-		}
-		if err := k.Cut(netproxy.Drop); err != nil {
-			return a, err
-		}
+	if c.off {
+		return a, nil
 	}
-	return a, nil
+	return a, cutLinks(a.links, netproxy.Drop)
 }
 
 type forgotten struct {
@@ -70,7 +65,11 @@ func (a *forgotten) Effective(ctx context.Context) (ev Evidence, err error) {
 	} else if ev, err = a.taken(ctx); err != nil {
 		return ev, err
 	}
-	return a.compact(ctx, ev)
+	if err := withEtcd(ctx, []string{a.etcd}, 10*time.Second, a.compact); err != nil {
+		return ev, err
+	}
+	ev.What += fmt.Sprintf(", and etcd has no history before revision %d", a.compacted)
+	return ev, nil
 }
 
 // missed is for how long a watch that is cut off briefly misses changes.
@@ -99,38 +98,24 @@ func (a *forgotten) taken(ctx context.Context) (Evidence, error) {
 }
 
 // compact has etcd drop its history.
-func (a *forgotten) compact(ctx context.Context, ev Evidence) (Evidence, error) {
-	cli, err := clientv3.New(clientv3.Config{Endpoints: []string{a.etcd}, DialTimeout: 5 * time.Second})
-	if err != nil {
-		return ev, err
-	}
-	defer cli.Close()
-	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
-	defer cancel()
+func (a *forgotten) compact(ctx context.Context, cli *clientv3.Client) error {
 	got, err := cli.Get(ctx, "x")
 	if err != nil {
-		return ev, err
+		return err
 	}
 	if _, err := cli.Compact(ctx, got.Header.Revision, clientv3.WithCompactPhysical()); err != nil {
-		return ev, fmt.Errorf("compact at %d: %w", got.Header.Revision, err)
+		return fmt.Errorf("compact at %d: %w", got.Header.Revision, err)
 	}
 	// Another connection is told that the past is gone.
 	if _, err := cli.Get(ctx, "x", clientv3.WithRev(got.Header.Revision-1)); err == nil {
-		return ev, fmt.Errorf("%w: revision %d can still be read", ErrNoEffect, got.Header.Revision-1)
+		return fmt.Errorf("%w: revision %d can still be read", ErrNoEffect, got.Header.Revision-1)
 	}
 	a.compacted = got.Header.Revision
-	ev.What += fmt.Sprintf(", and etcd has no history before revision %d", a.compacted)
-	return ev, nil
-}
-
-func (a *forgotten) heal() {
-	for _, k := range a.links {
-		k.Heal()
-	}
+	return nil
 }
 
 // Recover heals.
-func (a *forgotten) Recover(context.Context) error { a.heal(); return nil }
+func (a *forgotten) Recover(context.Context) error { healLinks(a.links); return nil }
 
 // Recovered wants the coordinator to have been told that its watch's past is gone.
 func (a *forgotten) Recovered(ctx context.Context) (Evidence, error) {
@@ -145,4 +130,4 @@ func (a *forgotten) Recovered(ctx context.Context) (Evidence, error) {
 func (a *forgotten) Relisted() int { return a.told }
 
 // Cleanup heals.
-func (a *forgotten) Cleanup() error { a.heal(); return nil }
+func (a *forgotten) Cleanup() error { healLinks(a.links); return nil }

@@ -59,6 +59,16 @@ func diskNames(disks []proc.Disk) string {
 	return strings.Join(out, ", ")
 }
 
+// running counts the disks whose processes accept connections.
+func running(disks []proc.Disk) (n int) {
+	for _, d := range disks {
+		if d.Node.Alive() && !d.Node.Refuses() {
+			n++
+		}
+	}
+	return n
+}
+
 // full is how many of the volumes refuse a write for want of space.
 func (a *stuffed) full() (n int, err error) {
 	for _, d := range a.disks {
@@ -115,12 +125,7 @@ func (a *stuffed) Recover(ctx context.Context) error {
 func (a *stuffed) Recovered(ctx context.Context) (Evidence, error) {
 	return until(ctx, a.e.wait(20*time.Second), func() (Evidence, bool, error) {
 		n, err := a.full()
-		up := 0
-		for _, d := range a.disks {
-			if d.Node.Alive() && !d.Node.Refuses() {
-				up++
-			}
-		}
+		up := running(a.disks)
 		return Evidence{What: fmt.Sprintf("%d of %d volumes are full; %d of %s are running", n, len(a.disks), up, diskNames(a.disks))}, n == 0 && up == len(a.disks), err
 	})
 }

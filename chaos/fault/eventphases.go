@@ -5,12 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"slices"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/chaos/check"
 	"github.com/lockstep-tx/lockstep/chaos/history"
 	"github.com/lockstep-tx/lockstep/chaos/netproxy"
+	"github.com/lockstep-tx/lockstep/chaos/proc"
 	"github.com/lockstep-tx/lockstep/chaos/seed"
 	"github.com/lockstep-tx/lockstep/chaos/tap"
 	"github.com/lockstep-tx/lockstep/region/slot"
@@ -35,13 +35,13 @@ func (a *swept) links() (out []*netproxy.Link) {
 	if k := a.e.Deployment.Regions[0].BrokerLink; k != nil {
 		out = append(out, k)
 	}
-	return append(out, a.fetch()...)
+	return append(out, a.e.fetch()...)
 }
 
 // fetch are the links by which the other region reads the first one's broker.
-func (a *swept) fetch() (out []*netproxy.Link) {
-	for _, k := range a.e.Deployment.Links {
-		if k.Counters().Route == a.e.Deployment.Regions[1].Name+"-"+a.e.Deployment.Regions[0].Name+"/kafka" {
+func (e Env) fetch() (out []*netproxy.Link) {
+	for _, k := range e.Deployment.Links {
+		if k.Counters().Route == e.Deployment.Regions[1].Name+"-"+e.Deployment.Regions[0].Name+"/kafka" {
 			out = append(out, k)
 		}
 	}
@@ -69,9 +69,18 @@ func (a *swept) decided(ctx context.Context, limit time.Duration) (gid string, e
 
 // has says whether a region's journal has a transaction.
 func (a *swept) has(ctx context.Context, region int, gid string) (bool, error) {
-	r := a.e.Deployment.Regions[region]
+	gids, err := decidedIn(ctx, a.e.Deployment.Regions[region])
+	return gids[gid], err
+}
+
+// decidedIn returns the set of the gids in a region's journal.
+func decidedIn(ctx context.Context, r *proc.Region) (map[string]bool, error) {
 	all, _, err := check.ReadJournal(ctx, r.Name, r.Journal)
-	return slices.ContainsFunc(all, func(d check.Decided) bool { return d.Gid == gid }), err
+	gids := map[string]bool{}
+	for _, d := range all {
+		gids[d.Gid] = true
+	}
+	return gids, err
 }
 
 // comes waits until a region's journal has a transaction.
@@ -90,16 +99,11 @@ func (a *swept) comes(ctx context.Context, region int, gid string, limit time.Du
 
 // cutting cuts links while f runs.
 func cutting(links []*netproxy.Link, f func() error) error {
-	for _, k := range links {
-		if err := k.Cut(netproxy.Drop); err != nil {
-			return err
-		}
+	if err := cutLinks(links, netproxy.Drop); err != nil {
+		return err
 	}
-	err := f()
-	for _, k := range links {
-		k.Heal()
-	}
-	return err
+	defer healLinks(links)
+	return f()
 }
 
 // outboxWritten: the decision and its event are in the region's journal, and its broker cannot be reached.
@@ -137,7 +141,7 @@ func (a *swept) eventPublished(ctx context.Context, name string, limit time.Dura
 	}
 	var dead, far bool
 	var c Crash
-	err = cutting(a.fetch(), func() (err error) {
+	err = cutting(a.e.fetch(), func() (err error) {
 		if gid, err = a.decided(ctx, limit); gid == "" {
 			return err
 		}
@@ -174,7 +178,7 @@ func (a *swept) eventReceived(ctx context.Context, name string, limit time.Durat
 			err = errors.Join(err, unlock())
 		}
 	}()
-	link := a.fetch()[0]
+	link := a.e.fetch()[0]
 	before := link.Counters().Bytes
 	gid, err := a.decided(ctx, limit)
 	if gid == "" {

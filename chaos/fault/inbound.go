@@ -58,11 +58,9 @@ func (i IsolateOneWay) ways(e Env) []way {
 func (i IsolateOneWay) Inject(_ context.Context, e Env) (Active, error) {
 	r := e.Deployment.Regions[0]
 	a := &oneWay{e: e, name: r.Coordinators[0].Name, heir: r.Admin[1], before: held(r.Admin[1]), ways: i.ways(e)}
-	a.bytes = a.refused()
-	for _, w := range a.ways {
-		if !i.off {
-			w.link.CutOneWay(w.d)
-		}
+	a.bytes = a.ways.refused()
+	if !i.off {
+		a.ways.cut()
 	}
 	return a, nil
 }
@@ -72,12 +70,20 @@ type oneWay struct {
 	name   string
 	heir   string
 	before float64 // slots that the other coordinator held
-	ways   []way
+	ways   ways
 	bytes  uint64 // refused before
 }
 
-func (a *oneWay) refused() (n uint64) {
-	for _, w := range a.ways {
+type ways []way
+
+func (all ways) cut() {
+	for _, w := range all {
+		w.link.CutOneWay(w.d)
+	}
+}
+
+func (all ways) refused() (n uint64) {
+	for _, w := range all {
 		n += w.link.Counters().RefusedBytes
 	}
 	return n
@@ -86,20 +92,20 @@ func (a *oneWay) refused() (n uint64) {
 // Effective wants bytes swallowed in the one direction, and the lease to have run out for it.
 func (a *oneWay) Effective(ctx context.Context) (Evidence, error) {
 	return until(ctx, a.e.wait(15*time.Second), func() (Evidence, bool, error) {
-		n, now := a.refused()-a.bytes, held(a.heir)
+		n, now := a.ways.refused()-a.bytes, held(a.heir)
 		return Evidence{fmt.Sprintf("%s: %d bytes were dropped; its lease expired: the other coordinator held %v slots, %v before", a.name, n, now, a.before),
 			map[string]int64{"bytes": int64(n), "slots_before": int64(a.before), "slots_after": int64(now)}}, n > 0 && now > a.before, nil
 	})
 }
 
-func (a *oneWay) heal() {
-	for _, w := range a.ways {
+func (all ways) heal() {
+	for _, w := range all {
 		w.link.Heal()
 	}
 }
 
 // Recover heals.
-func (a *oneWay) Recover(context.Context) error { a.heal(); return nil }
+func (a *oneWay) Recover(context.Context) error { a.ways.heal(); return nil }
 
 // Recovered wants the coordinator to hold slots again.
 func (a *oneWay) Recovered(ctx context.Context) (Evidence, error) {
@@ -111,4 +117,4 @@ func (a *oneWay) Recovered(ctx context.Context) (Evidence, error) {
 }
 
 // Cleanup heals whatever happened.
-func (a *oneWay) Cleanup() error { a.heal(); return nil }
+func (a *oneWay) Cleanup() error { a.ways.heal(); return nil }

@@ -45,14 +45,7 @@ func (l Line) Inject(ctx context.Context, e Env) (Active, error) {
 	if a.before, err = a.measure(ctx); err != nil || l.off {
 		return a, err
 	}
-	for _, k := range a.links {
-		for _, d := range []netproxy.Direction{netproxy.Forth, netproxy.Back} {
-			if err := k.Shape(d, l.Shape); err != nil {
-				return a, err
-			}
-		}
-	}
-	return a, nil
+	return a, shapeLinks(l.Shape, a.links...)
 }
 
 type shaped struct {
@@ -116,10 +109,11 @@ func (a *shaped) Effective(ctx context.Context) (Evidence, error) {
 	})
 }
 
-func (a *shaped) plain() error {
-	for _, k := range a.links {
+// shapeLinks shapes both directions of each link.
+func shapeLinks(s netproxy.Shape, links ...*netproxy.Link) error {
+	for _, k := range links {
 		for _, d := range []netproxy.Direction{netproxy.Forth, netproxy.Back} {
-			if err := k.Shape(d, netproxy.Shape{}); err != nil {
+			if err := k.Shape(d, s); err != nil {
 				return err
 			}
 		}
@@ -128,7 +122,7 @@ func (a *shaped) plain() error {
 }
 
 // Recover makes the links what they were.
-func (a *shaped) Recover(context.Context) error { return a.plain() }
+func (a *shaped) Recover(context.Context) error { return a.Cleanup() }
 
 // Recovered wants probes to be about as fast as before.
 func (a *shaped) Recovered(ctx context.Context) (Evidence, error) {
@@ -140,7 +134,7 @@ func (a *shaped) Recovered(ctx context.Context) (Evidence, error) {
 	})
 }
 
-func (a *shaped) Cleanup() error { return a.plain() }
+func (a *shaped) Cleanup() error { return shapeLinks(netproxy.Shape{}, a.links...) }
 
 // Swizzle clogs the links between the regions one by one, and unclogs them in another order, both as the seed says (N19). Nothing is
 // lost: it comes later, and not in the order in which it was sent over several links.
@@ -176,7 +170,7 @@ func (s Swizzle) Inject(ctx context.Context, e Env) (Active, error) {
 		if s.off {
 			break
 		}
-		if err := clog(k, true); err != nil {
+		if err := shapeLinks(netproxy.Shape{Hold: true}, k); err != nil {
 			return a, err
 		}
 		time.Sleep(swizzleStep)
@@ -186,15 +180,6 @@ func (s Swizzle) Inject(ctx context.Context, e Env) (Active, error) {
 		}
 	}
 	return a, nil
-}
-
-func clog(k *netproxy.Link, hold bool) error {
-	for _, d := range []netproxy.Direction{netproxy.Forth, netproxy.Back} {
-		if err := k.Shape(d, netproxy.Shape{Hold: hold}); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 type swizzled struct {
@@ -245,7 +230,7 @@ func (a *swizzled) Recover(ctx context.Context) error {
 	a.rnd.Shuffle(len(a.links), func(i, k int) { a.links[i], a.links[k] = a.links[k], a.links[i] })
 	a.unclogs = a.order()
 	for _, k := range a.links {
-		if err := clog(k, false); err != nil {
+		if err := shapeLinks(netproxy.Shape{}, k); err != nil {
 			return err
 		}
 		time.Sleep(swizzleStep)
@@ -265,11 +250,4 @@ func (a *swizzled) Recovered(ctx context.Context) (Evidence, error) {
 	})
 }
 
-func (a *swizzled) Cleanup() error {
-	for _, k := range a.links {
-		if err := clog(k, false); err != nil {
-			return err
-		}
-	}
-	return nil
-}
+func (a *swizzled) Cleanup() error { return shapeLinks(netproxy.Shape{}, a.links...) }

@@ -68,15 +68,19 @@ func cut(e Env, what string, off bool, ways ...[]*netproxy.Link) (Active, error)
 		n, _ := refused(way)
 		a.before = append(a.before, n)
 	}
-	for _, k := range a.links {
-		if off {
-			break
-		}
-		if err := k.Cut(netproxy.Drop); err != nil {
-			return a, err
+	if off {
+		return a, nil
+	}
+	return a, cutLinks(a.links, netproxy.Drop)
+}
+
+func cutLinks(links []*netproxy.Link, way netproxy.Way) error {
+	for _, k := range links {
+		if err := k.Cut(way); err != nil {
+			return err
 		}
 	}
-	return a, nil
+	return nil
 }
 
 type severed struct {
@@ -118,15 +122,15 @@ func (a *severed) Effective(ctx context.Context) (Evidence, error) {
 	})
 }
 
-func (a *severed) heal() {
-	for _, k := range a.links {
+func healLinks(links []*netproxy.Link) {
+	for _, k := range links {
 		k.Heal()
 	}
 }
 
 func (a *severed) Recover(context.Context) error {
 	a.carried = bytesCarried(a.links)
-	a.heal()
+	healLinks(a.links)
 	return nil
 }
 
@@ -137,7 +141,7 @@ func (a *severed) Recovered(ctx context.Context) (Evidence, error) {
 	})
 }
 
-func (a *severed) Cleanup() error { a.heal(); return nil }
+func (a *severed) Cleanup() error { healLinks(a.links); return nil }
 
 // Moved hands slots of the first region over to the second under load. Then it sends confirms and cancels of before once more, and confirms
 // of transactions that are open, which the new owner may cancel at that moment: they speak for an owner that is no more (M8). With Kill the
@@ -188,10 +192,7 @@ func (m Moved) Inject(ctx context.Context, e Env) (Active, error) {
 
 // killOnTheWay kills the coordinator of the slots that move, while the arbiter has them as moving, and starts it again.
 func (a *moved) killOnTheWay(ctx, moving context.Context) error {
-	var arbiter []string
-	for _, n := range a.e.Deployment.Arbiter {
-		arbiter = append(arbiter, n.Addr)
-	}
+	arbiter := addresses(a.e.Deployment.Arbiter)
 	c := a.e.Deployment.Regions[0].Coordinators[0]
 	for moving.Err() == nil {
 		n, err := check.ReadMoving(ctx, arbiter)
@@ -320,10 +321,7 @@ func (a *moved) Recover(ctx context.Context) error {
 
 // Recovered wants no slot to be on its way any more.
 func (a *moved) Recovered(ctx context.Context) (Evidence, error) {
-	var arbiter []string
-	for _, n := range a.e.Deployment.Arbiter {
-		arbiter = append(arbiter, n.Addr)
-	}
+	arbiter := addresses(a.e.Deployment.Arbiter)
 	return until(ctx, a.e.wait(lookLimit), func() (Evidence, bool, error) {
 		n, err := check.ReadMoving(ctx, arbiter)
 		return Evidence{What: fmt.Sprintf("the slots were moved back; %d are still moving", n)}, n == 0, err

@@ -46,11 +46,9 @@ func (o Outside) Inject(_ context.Context, e Env) (Active, error) {
 			}
 		}
 	}
-	a.bytes = a.refused()
+	a.bytes = a.ways.refused()
 	if !o.off {
-		for _, w := range a.ways {
-			w.link.CutOneWay(w.d)
-		}
+		a.ways.cut()
 	}
 	return a, nil
 }
@@ -59,18 +57,11 @@ type outside struct {
 	e      Env
 	r      *proc.Region
 	n      *proc.Node
-	ways   []way
+	ways   ways
 	bytes  uint64 // refused before
 	since  int64
 	before float64
 	begun  map[string]bool // transactions that held something when the cut was made
-}
-
-func (a *outside) refused() (n uint64) {
-	for _, w := range a.ways {
-		n += w.link.Counters().RefusedBytes
-	}
-	return n
 }
 
 // open is how many of the transactions that had been begun have not ended in their region's journal.
@@ -100,7 +91,7 @@ func (a *outside) Effective(ctx context.Context) (Evidence, error) {
 	what, bytes := "", uint64(0)
 	ev, err := until(ctx, a.e.wait(progressLimit), func() (Evidence, bool, error) {
 		now := held(heir)
-		bytes = a.refused() - a.bytes
+		bytes = a.ways.refused() - a.bytes
 		open, err := a.open(ctx)
 		time.Sleep(100 * time.Millisecond) // to look is a load too
 		return Evidence{What: fmt.Sprintf("%d bytes to %s were dropped; the other coordinator holds %v of %d slots; of %d open transactions, %d have not finished", bytes, a.n.Name, now, slot.Count/2, len(a.begun), open)},
@@ -145,8 +136,6 @@ func (a *outside) Recovered(ctx context.Context) (Evidence, error) {
 
 // Cleanup heals the links.
 func (a *outside) Cleanup() error {
-	for _, w := range a.ways {
-		w.link.Heal()
-	}
+	a.ways.heal()
 	return nil
 }

@@ -103,12 +103,7 @@ func (a *lost) Effective(ctx context.Context) (Evidence, error) {
 	}
 	return until(ctx, a.e.wait(15*time.Second), func() (Evidence, bool, error) {
 		killed, err := a.gone.Effective(ctx)
-		ended := int64(0)
-		for _, c := range a.heir().Tap.Calls() {
-			if a.heirs(&c) {
-				ended++
-			}
-		}
+		ended := int64(a.heir().Tap.Count(a.heirs))
 		return Evidence{fmt.Sprintf("%s; the CLI was killed after each of %d steps; %s has finished %d branches in the failed-over slots", killed.What, a.kills, a.heir().Name, ended),
 			map[string]int64{"away": killed.Counts["away"], "in_flight": a.gone.owned, "ended_by_the_heir": ended, "tool_kills": int64(a.kills)}}, ended > 0 && a.kills > 0, err
 	})
@@ -146,15 +141,11 @@ func (a *lost) Recover(ctx context.Context) error {
 
 // settle does for each transaction that the two regions do not agree on what the product proposes, as an operator who pastes it.
 func (a *lost) settle(ctx context.Context) error {
-	out, err := a.e.Deployment.Tool(ctx, "region", "divergence", "list", "--context", a.heir().File, "-o", "json")
-	if err != nil {
-		return fmt.Errorf("%w: %s", err, out)
-	}
 	var list struct {
 		Transactions []struct{ Gid, Waits, Next string }
 	}
-	if err := json.Unmarshal([]byte(out), &list); err != nil {
-		return fmt.Errorf("%w: %s", err, out)
+	if err := a.e.decode(ctx, &list, "region", "divergence", "list", "--context", a.heir().File); err != nil {
+		return err
 	}
 	for _, t := range list.Transactions {
 		if t.Waits == "" || t.Next == "" || a.settled[t.Gid] {
@@ -197,28 +188,34 @@ func (a *lost) Recovered(ctx context.Context) (Evidence, error) {
 	return until(ctx, a.e.wait(20*time.Second), func() (Evidence, bool, error) {
 		open := 0
 		for _, r := range a.e.Deployment.Regions {
-			n, err := a.inDoubt(ctx, r)
+			doubts, err := a.inDoubt(ctx, r)
 			if err != nil {
 				return Evidence{}, false, err
 			}
-			open += n
+			open += len(doubts)
 		}
 		return Evidence{fmt.Sprintf("the region has recovered and failed back; %d transactions were resolved as acknowledged to their clients; the CLI was killed %d times during the failback; %d transactions are in doubt", len(a.settled), a.home, open),
 			map[string]int64{"settled": int64(len(a.settled)), "in_doubt": int64(open), "tool_kills": int64(a.home)}}, open == 0, nil
 	})
 }
 
-// inDoubt counts the transactions of a lost region that a region knows no decision of.
-func (a *lost) inDoubt(ctx context.Context, r *proc.Region) (int, error) {
-	out, err := a.e.Deployment.Tool(ctx, "tx", "list", "--in-doubt", "--admin-addr", r.Admin[0], "-o", "json")
-	var list struct{ Transactions []json.RawMessage }
+// inDoubt lists the transactions of a lost region that a region knows no decision of.
+func (a *lost) inDoubt(ctx context.Context, r *proc.Region) ([]struct{ Gid string }, error) {
+	var list struct{ Transactions []struct{ Gid string } }
+	err := a.e.decode(ctx, &list, "tx", "list", "--in-doubt", "--admin-addr", r.Admin[0])
+	return list.Transactions, err
+}
+
+// decode runs lockstep and reads its JSON output.
+func (e Env) decode(ctx context.Context, into any, args ...string) error {
+	out, err := e.Deployment.Tool(ctx, append(args, "-o", "json")...)
 	if err == nil {
-		err = json.Unmarshal([]byte(out), &list)
+		err = json.Unmarshal([]byte(out), into)
 	}
 	if err != nil {
-		return 0, fmt.Errorf("%w: %s", err, out)
+		return fmt.Errorf("%w: %s", err, out)
 	}
-	return len(list.Transactions), nil
+	return nil
 }
 
 // Cleanup has nothing to take away.

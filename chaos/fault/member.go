@@ -117,16 +117,10 @@ func (a *headless) Effective(ctx context.Context) (Evidence, error) {
 // Recovered wants the member to have what the others have.
 func (a *headless) Recovered(ctx context.Context) (Evidence, error) {
 	return until(ctx, a.e.wait(20*time.Second), func() (Evidence, bool, error) {
-		all, err := check.ReadMembers(ctx, "", addresses(a.nodes))
+		same, all, err := alike(ctx, a.nodes)
 		if err != nil {
 			return Evidence{}, false, err
 		}
-		same := 0
-		for _, m := range all {
-			if m.Leader != 0 && m.Hash == all[0].Hash {
-				same++
-			}
-		}
-		return Evidence{What: fmt.Sprintf("%s is running, and %d of %d members have the same data", a.n.Name, same, len(all))}, same == len(all), nil
+		return Evidence{What: fmt.Sprintf("%s is running, and %d of %d members have the same data", a.n.Name, same, all)}, same == all, nil
 	})
 }

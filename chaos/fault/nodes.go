@@ -200,15 +200,10 @@ func (a *gone) refused() (n int) {
 
 // asks reads by consensus at what is left.
 func (a *gone) asks(ctx context.Context) error {
-	cli, err := clientv3.New(clientv3.Config{Endpoints: []string{a.f.Quorum(a.e.Deployment).Addr}, DialTimeout: time.Second})
-	if err != nil {
+	return withEtcd(ctx, []string{a.f.Quorum(a.e.Deployment).Addr}, time.Second, func(ctx context.Context, cli *clientv3.Client) error {
+		_, err := cli.Get(ctx, "x")
 		return err
-	}
-	defer cli.Close()
-	ctx, cancel := context.WithTimeout(ctx, time.Second)
-	defer cancel()
-	_, err = cli.Get(ctx, "x")
-	return err
+	})
 }
 
 // Recover starts them again, or lets them go on.

@@ -134,7 +134,7 @@ func (a *swept) asked(ctx context.Context, limit time.Duration) (bool, error) {
 		dead, err := a.kill(ctx, a.n, asked)
 		at := a.crashes[len(a.crashes)-1].At
 		// By now what was under way is written down.
-		return dead && a.count(func(c *tap.Call) bool { return c.Gid == op.Gid && c.Start <= at }) == 0, err
+		return dead && a.e.calls(func(c *tap.Call) bool { return c.Gid == op.Gid && c.Start <= at }) == 0, err
 	case <-time.After(limit):
 	case <-ctx.Done():
 	}
@@ -175,8 +175,9 @@ func (a *swept) arm(trap *tap.Trap) {
 	}
 }
 
-func (a *swept) count(match func(*tap.Call) bool) (n int) {
-	for _, r := range a.e.Deployment.Regions {
+// calls counts the matching calls at all taps.
+func (e Env) calls(match func(*tap.Call) bool) (n int) {
+	for _, r := range e.Deployment.Regions {
 		n += r.Tap.Count(match)
 	}
 	return n
@@ -185,7 +186,7 @@ func (a *swept) count(match func(*tap.Call) bool) (n int) {
 // otherAnswered waits for the answer of the call's other branch.
 func (a *swept) otherAnswered(ctx context.Context, c *tap.Call) bool {
 	_, err := until(ctx, a.e.wait(siblingLimit), func() (Evidence, bool, error) {
-		n := a.count(func(o *tap.Call) bool {
+		n := a.e.calls(func(o *tap.Call) bool {
 			return o.Gid == c.Gid && o.Branch != c.Branch && o.Op == c.Op && o.Status == http.StatusOK
 		})
 		return Evidence{}, n > 0, nil
@@ -229,8 +230,6 @@ func (a *swept) Effective(context.Context) (Evidence, error) {
 // Cleanup takes the traps away.
 func (a *swept) Cleanup() error {
 	a.arm(nil)
-	for _, k := range a.links() {
-		k.Heal()
-	}
+	healLinks(a.links())
 	return nil
 }

@@ -117,12 +117,7 @@ func (a *dark) Recover(ctx context.Context) error {
 // Recovered wants what was synced to be there, what was not to be gone, and the processes to run.
 func (a *dark) Recovered(ctx context.Context) (Evidence, error) {
 	return until(ctx, a.e.wait(lookLimit), func() (Evidence, bool, error) {
-		up := 0
-		for _, d := range a.disks {
-			if d.Node.Alive() && !d.Node.Refuses() {
-				up++
-			}
-		}
+		up := running(a.disks)
 		return Evidence{fmt.Sprintf("mounted again: %d bytes that were synced are there, %d that were not are gone; %d of %s are running", a.kept, a.lost, up, diskNames(a.disks)),
 				map[string]int64{"kept": int64(a.kept), "lost": int64(a.lost)}},
 			a.kept == volume.Synced*len(a.disks) && a.lost == volume.Unsynced*len(a.disks) && up == len(a.disks), nil

@@ -87,13 +87,9 @@ func (a *rebuilt) GivenUp() []string { return a.givenUp }
 
 // remember notes what may go with the disks, by what clients asked and what the heir's journal has.
 func (a *rebuilt) remember(ctx context.Context) error {
-	decided, _, err := check.ReadJournal(ctx, a.heir().Name, a.heir().Journal)
+	known, err := decidedIn(ctx, a.heir())
 	if err != nil {
 		return err
-	}
-	known := map[string]bool{}
-	for _, d := range decided {
-		known[d.Gid] = true
 	}
 	// What a client was told of one with global durability is in the arbiter: no disk takes that away.
 	for _, op := range a.e.Log.Ops() {
@@ -190,13 +186,9 @@ func homes(ctx context.Context, url string) (int, error) {
 // resolve ends what is in doubt: nobody is left who knows, but clients. left is how many there were.
 func (a *rebuilt) resolve(ctx context.Context) (left int, err error) {
 	admin := a.heir().Admin[0]
-	out, err := a.e.Deployment.Tool(ctx, "tx", "list", "--in-doubt", "--admin-addr", admin, "-o", "json")
-	var list struct{ Transactions []struct{ Gid string } }
-	if err == nil {
-		err = json.Unmarshal([]byte(out), &list)
-	}
+	doubts, err := a.inDoubt(ctx, a.heir())
 	if err != nil {
-		return 0, fmt.Errorf("%w: %s", err, out)
+		return 0, err
 	}
 	told, everlasting := map[string]bool{}, map[string]bool{}
 	for _, op := range a.e.Log.Ops() {
@@ -205,20 +197,20 @@ func (a *rebuilt) resolve(ctx context.Context) (left int, err error) {
 		}
 		everlasting[op.Gid] = everlasting[op.Gid] || op.Everlasting()
 	}
-	for _, t := range list.Transactions {
+	for _, t := range doubts {
 		if everlasting[t.Gid] {
-			return len(list.Transactions), broken(ctx, "a decision with global durability survives its region", fmt.Errorf("%s is in doubt", t.Gid))
+			return len(doubts), broken(ctx, "a decision with global durability survives its region", fmt.Errorf("%s is in doubt", t.Gid))
 		}
 		as := "--abort"
 		if told[t.Gid] {
 			as = "--commit"
 		}
 		if out, err := a.e.Deployment.Tool(ctx, "tx", "resolve", t.Gid, as, "--reason", "the disks are lost; resolved as acknowledged to its client", "--admin-addr", admin); err != nil {
-			return len(list.Transactions), fmt.Errorf("tx resolve %s %s: %w: %s", t.Gid, as, err, out)
+			return len(doubts), fmt.Errorf("tx resolve %s %s: %w: %s", t.Gid, as, err, out)
 		}
 		a.settled[t.Gid] = true
 	}
-	return len(list.Transactions), nil
+	return len(doubts), nil
 }
 
 // accept looks for drift until there is nothing but what the heir's books have of transactions that nobody has any more, and accepts
@@ -262,13 +254,9 @@ func (a *rebuilt) unnamed(ctx context.Context) (gids []string, err error) {
 	if err != nil {
 		return nil, err
 	}
-	decided, _, err := check.ReadJournal(ctx, a.heir().Name, a.heir().Journal)
+	told, err := decidedIn(ctx, a.heir())
 	if err != nil {
 		return nil, err
-	}
-	told := map[string]bool{}
-	for _, d := range decided {
-		told[d.Gid] = true
 	}
 	for _, t := range book.Transfers {
 		if t.State == "posted" && slices.Contains(a.givenUp, t.Gid) && !told[t.Gid] && !a.named[t.Gid] {

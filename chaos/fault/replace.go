@@ -181,10 +181,7 @@ func (a *replaced) members(ctx context.Context) (ids []uint64, err error) {
 func (a *replaced) Effective(ctx context.Context) (Evidence, error) {
 	return until(ctx, a.e.wait(10*time.Second), func() (Evidence, bool, error) {
 		ids, err := a.members(ctx)
-		gone := a.was != 0
-		for _, id := range ids {
-			gone = gone && id != a.was
-		}
+		gone := a.was != 0 && !slices.Contains(ids, a.was)
 		return Evidence{a.flipped + fmt.Sprintf("%s (%x) was killed: %v, its data is removed, and the cluster has the members %x", a.n.Name, a.was, !a.n.Alive(), ids), map[string]int64{"members": int64(len(ids))}},
 			gone && len(ids) == len(a.r.Etcd)-1 && !a.n.Alive() && a.n.Refuses(), err
 	})
@@ -258,7 +255,7 @@ func (l Lagging) Inject(ctx context.Context, e Env) (Active, error) {
 		return a, nil
 	}
 	a.n.Kill()
-	return a, a.write(ctx)
+	return a, withEtcd(ctx, addresses(r.Etcd[:len(r.Etcd)-1]), e.wait(time.Minute), a.write)
 }
 
 type lagging struct {
@@ -269,20 +266,7 @@ type lagging struct {
 }
 
 // write puts one small key again and again, beside the load. A put whose answer is lost is made once more: it says nothing of what is wanted.
-func (a *lagging) write(ctx context.Context) (err error) {
-	var rest []string
-	for _, n := range a.r.Etcd {
-		if n != a.n {
-			rest = append(rest, n.Addr)
-		}
-	}
-	cli, err := clientv3.New(clientv3.Config{Endpoints: rest, DialTimeout: etcdLimit})
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, cli.Close()) }()
-	ctx, cancel := context.WithTimeout(ctx, a.e.wait(time.Minute))
-	defer cancel()
+func (a *lagging) write(ctx context.Context, cli *clientv3.Client) error {
 	var wg sync.WaitGroup
 	var failed atomic.Pointer[error]
 	for range writers {

@@ -21,17 +21,18 @@ const etcdLimit = 5 * time.Second
 const suiteKey = "/chaos/probe"
 
 // at calls f with a client of the first region's etcd, through no link.
-func at(ctx context.Context, r *proc.Region, f func(ctx context.Context, cli *clientv3.Client) error) (err error) {
-	var all []string
-	for _, n := range r.Etcd {
-		all = append(all, n.Addr)
-	}
-	cli, err := clientv3.New(clientv3.Config{Endpoints: all, DialTimeout: etcdLimit})
+func at(ctx context.Context, r *proc.Region, f func(ctx context.Context, cli *clientv3.Client) error) error {
+	return withEtcd(ctx, addresses(r.Etcd), etcdLimit, f)
+}
+
+// withEtcd calls f with a client of some members, and a context that ends after limit.
+func withEtcd(ctx context.Context, members []string, limit time.Duration, f func(context.Context, *clientv3.Client) error) (err error) {
+	cli, err := clientv3.New(clientv3.Config{Endpoints: members, DialTimeout: min(limit, etcdLimit)})
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, cli.Close()) }()
-	ctx, cancel := context.WithTimeout(ctx, etcdLimit)
+	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	return f(ctx, cli)
 }

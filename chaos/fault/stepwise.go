@@ -2,7 +2,6 @@ package fault
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -29,11 +28,7 @@ const (
 // that goes on after the second, and so on, until one comes to the end. It gives the number of kills. What is refused, or was undone, is
 // begun again.
 func (e Env) stepwise(ctx context.Context, at *proc.Region, limit time.Duration, act string, args ...string) (kills int, err error) {
-	var members []string
-	for _, n := range e.Deployment.Arbiter {
-		members = append(members, n.Addr)
-	}
-	cli, err := clientv3.New(clientv3.Config{Endpoints: members, DialTimeout: 5 * time.Second})
+	cli, err := clientv3.New(clientv3.Config{Endpoints: addresses(e.Deployment.Arbiter), DialTimeout: 5 * time.Second})
 	if err != nil {
 		return 0, err
 	}
@@ -66,9 +61,9 @@ func (e Env) stepwise(ctx context.Context, at *proc.Region, limit time.Duration,
 // doneSince says that an operation begun since then is known to be done: a tool that is killed after its last write leaves nothing to
 // resume, and nothing to begin.
 func (e Env) doneSince(ctx context.Context, at *proc.Region, since time.Time) bool {
-	out, err := e.Deployment.Tool(ctx, "region", "history", "--context", at.File, "-o", "json")
 	var history struct{ Runs []failover.Run }
-	return err == nil && json.Unmarshal([]byte(out), &history) == nil && slices.ContainsFunc(history.Runs, func(r failover.Run) bool {
+	err := e.decode(ctx, &history, "region", "history", "--context", at.File)
+	return err == nil && slices.ContainsFunc(history.Runs, func(r failover.Run) bool {
 		return r.Status == failover.Done && r.BegunMillis >= since.UnixMilli()
 	})
 }

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"sync"
 	"time"
+
+	"github.com/lockstep-tx/lockstep/region/delay"
 )
 
 // Strobed has the clock of the database server that all wallets are on go back and forth the whole time, by as much as the seed says
@@ -60,10 +62,8 @@ func (a *strobed) move(ctx context.Context) error {
 		if err := a.e.Server.SetClock(by); err != nil {
 			return err
 		}
-		select {
-		case <-ctx.Done():
+		if !delay.Wait(ctx, a.e.wait(strobeEvery)) {
 			return nil
-		case <-time.After(a.e.wait(strobeEvery)):
 		}
 	}
 }

@@ -203,12 +203,7 @@ func (a *sluggish) Recover(context.Context) error { return a.Cleanup() }
 func (a *sluggish) Recovered(ctx context.Context) (Evidence, error) {
 	return until(ctx, a.e.wait(20*time.Second), func() (Evidence, bool, error) {
 		took, err := a.probe()
-		alive := 0
-		for _, d := range a.disks {
-			if d.Node.Alive() && !d.Node.Refuses() {
-				alive++
-			}
-		}
+		alive := running(a.disks)
 		return Evidence{What: fmt.Sprintf("a sync takes %v; %d of %d processes are running", took.Round(time.Millisecond), alive, len(a.disks))}, took < slower && alive == len(a.disks), err
 	})
 }

@@ -48,19 +48,12 @@ func (t Topic) disabled() Fault { t.off = true; return t }
 
 // Inject cuts the other region's reading, waits for events, and alters them.
 func (t Topic) Inject(ctx context.Context, e Env) (Active, error) {
-	a := &altered{t: t, e: e, of: e.Deployment.Regions[0], reader: e.Deployment.Regions[1], rnd: e.rand(4)}
-	for _, k := range e.Deployment.Links {
-		if k.Counters().Route == a.reader.Name+"-"+a.of.Name+"/kafka" {
-			a.links = append(a.links, k)
-		}
-	}
+	a := &altered{t: t, e: e, of: e.Deployment.Regions[0], reader: e.Deployment.Regions[1], links: e.fetch(), rnd: e.rand(4)}
 	if t.off {
 		return a, nil
 	}
-	for _, k := range a.links {
-		if err := k.Cut(netproxy.Drop); err != nil {
-			return a, err
-		}
+	if err := cutLinks(a.links, netproxy.Drop); err != nil {
+		return a, err
 	}
 	var err error
 	a.what, a.there, err = t.alter(a, ctx)
@@ -213,11 +206,7 @@ func (a *altered) lacks(ctx context.Context) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	far, _, err := check.ReadJournal(ctx, a.reader.Name, a.reader.Journal)
-	has := map[string]bool{}
-	for _, d := range far {
-		has[d.Gid] = true
-	}
+	has, err := decidedIn(ctx, a.reader)
 	n := 0
 	for _, d := range own {
 		if !has[d.Gid] {
@@ -235,11 +224,8 @@ func (a *altered) Recovered(ctx context.Context) (Evidence, error) {
 	return until(ctx, a.e.wait(30*time.Second), func() (Evidence, bool, error) {
 		now := a.coped()
 		now.again, now.filled = now.again-a.before.again, now.filled-a.before.filled
-		d, _, err := check.ReadJournal(ctx, a.reader.Name, a.reader.Journal)
-		there := false
-		for i := range d {
-			there = there || d[i].Gid == a.gid
-		}
+		has, err := decidedIn(ctx, a.reader)
+		there := has[a.gid]
 		did := now.filled
 		if strings.HasPrefix(a.t.Title, "events-") {
 			did = now.again
@@ -252,8 +238,6 @@ func (a *altered) Recovered(ctx context.Context) (Evidence, error) {
 
 // Cleanup heals the links.
 func (a *altered) Cleanup() error {
-	for _, k := range a.links {
-		k.Heal()
-	}
+	healLinks(a.links)
 	return nil
 }

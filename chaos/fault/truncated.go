@@ -96,8 +96,7 @@ func (a *truncated) returns(ctx context.Context) (bool, error) {
 		if !a.n.Alive() {
 			return Evidence{}, true, nil
 		}
-		ev, ok, err := a.follows(ctx)
-		return ev, ok, err
+		return a.follows(ctx)
 	})
 	if err != nil {
 		return false, fmt.Errorf("%s%s has neither caught up with the other members nor exited: %w", a.cut, a.n.Name, err)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/chaos/netdrop"
 	"github.com/lockstep-tx/lockstep/chaos/netproxy"
+	"github.com/lockstep-tx/lockstep/region/delay"
 )
 
 // Weather is what long lines do between the regions.
@@ -110,25 +111,18 @@ func (a *stormy) flap(ctx context.Context) {
 		if a.w.Refuse {
 			d = 50 * time.Millisecond
 		}
-		select {
-		case <-ctx.Done():
-			return false
-		case <-time.After(d):
-			return true
-		}
+		return delay.Wait(ctx, d)
 	}
 	way := netproxy.Drop
 	if a.w.Refuse {
 		way = netproxy.Refuse
 	}
 	for ctx.Err() == nil {
-		for _, k := range a.links {
-			if err := k.Cut(way); err != nil {
-				return // it names no way: Effective sees no flap
-			}
+		if err := cutLinks(a.links, way); err != nil {
+			return // it names no way: Effective sees no flap
 		}
 		wait()
-		a.severed.heal()
+		healLinks(a.links)
 		a.mu.Lock()
 		a.flaps++
 		a.mu.Unlock()
@@ -176,7 +170,7 @@ func (a *stormy) Cleanup() error {
 		a.stop()
 	}
 	a.done.Wait()
-	a.severed.heal()
+	healLinks(a.links)
 	if a.table != nil {
 		return a.table.Close()
 	}
