@@ -2,11 +2,10 @@ package check
 
 import (
 	"fmt"
+	"maps"
 	"slices"
-	"sort"
 
 	"github.com/lockstep-tx/lockstep/chaos/history"
-	"github.com/lockstep-tx/lockstep/chaos/tap"
 )
 
 // violationsMax is how many violations of one checker are told; the rest is counted.
@@ -261,10 +260,10 @@ func phaseValue(n int) history.Value {
 	return history.Open
 }
 
-// count counts the calls that match.
-func (v *view) count(match func(*tap.Call) bool) (n int) {
-	for i := range v.Calls {
-		if match(&v.Calls[i]) {
+// count counts the elements that match.
+func count[T any](all []T, match func(*T) bool) (n int) {
+	for i := range all {
+		if match(&all[i]) {
 			n++
 		}
 	}
@@ -273,10 +272,5 @@ func (v *view) count(match func(*tap.Call) bool) (n int) {
 
 // sorted gives the keys of a map in order, so that a report is the same each time.
 func sorted[V any](m map[string]V) []string {
-	out := make([]string, 0, len(m))
-	for k := range m {
-		out = append(out, k)
-	}
-	sort.Strings(out)
-	return out
+	return slices.Sorted(maps.Keys(m))
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -48,12 +49,7 @@ func (c Comparison) Equal() bool { return len(c.differences()) == 0 }
 
 // Final reports whether waiting for replication can no longer change the result.
 func (c Comparison) Final() bool {
-	for _, d := range c.differences() {
-		if !d.samePostings {
-			return false
-		}
-	}
-	return true
+	return !slices.ContainsFunc(c.differences(), func(d difference) bool { return !d.samePostings })
 }
 
 type difference struct {
@@ -236,5 +232,5 @@ func bound(v *view, r *Result) {
 			}
 		}
 	}
-	r.arm(v.count(func(c *tap.Call) bool { return c.Op == "cancel" && c.Status == http.StatusOK }), 1, "cancels answered")
+	r.arm(count(v.Calls, func(c *tap.Call) bool { return c.Op == "cancel" && c.Status == http.StatusOK }), 1, "cancels answered")
 }

@@ -127,7 +127,7 @@ func nonNegative(v *view, r *Result) {
 
 // refused counts the tries of some transactions that were refused.
 func (v *view) refused(gids map[string]bool) int {
-	return v.count(func(c *tap.Call) bool { return c.Op == "try" && c.Status == http.StatusConflict && gids[c.Gid] })
+	return count(v.Calls, func(c *tap.Call) bool { return c.Op == "try" && c.Status == http.StatusConflict && gids[c.Gid] })
 }
 
 // exactlyOnce (I6): a branch has at most one pair of entries, counters are what the entries add up to, and what was moved is
@@ -246,11 +246,6 @@ func orphans(v *view, r *Result) {
 			}
 		}
 	}
-	n := 0
-	for _, op := range v.Ops {
-		if op.Kind == history.Abandon && op.Outcome == history.OK {
-			n++
-		}
-	}
+	n := count(v.Ops, func(op *history.Op) bool { return op.Kind == history.Abandon && op.Outcome == history.OK })
 	r.arm(n, 1, "transactions abandoned by their clients")
 }

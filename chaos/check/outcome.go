@@ -152,11 +152,7 @@ func acknowledged(v *view, r *Result) {
 			for i, b := range v.Books {
 				n := 0
 				for _, branch := range branches {
-					for _, t := range v.transfers[i][branchKey{gid, branch}] {
-						if t.State == "posted" {
-							n++
-						}
-					}
+					n += count(v.transfers[i][branchKey{gid, branch}], func(t *Transfer) bool { return t.State == "posted" })
 				}
 				if v.Foreign {
 					continue // the balances say whether it was posted
@@ -169,11 +165,9 @@ func acknowledged(v *view, r *Result) {
 	}
 	n := 0
 	for _, w := range v.Windows {
-		for _, op := range v.Ops {
-			if w.Crash && op.Kind != history.Read && op.Outcome == history.OK && op.End <= w.Injected && op.End > w.Injected-1e9 {
-				n++
-			}
-		}
+		n += count(v.Ops, func(op *history.Op) bool {
+			return w.Crash && op.Kind != history.Read && op.Outcome == history.OK && op.End <= w.Injected && op.End > w.Injected-1e9
+		})
 	}
 	r.arm(n, 1, "acknowledgements within the second before a crash")
 }
@@ -203,12 +197,7 @@ func barrier(v *view, r *Result) {
 	v.glimpses(r)
 	empty := v.emptyCancels()
 	late := cmp.Or(v.LateAnswer, http.StatusConflict) // what it did, or did not, is in the rows
-	blocked := 0
-	for _, c := range v.lateTries() {
-		if c.Status == late {
-			blocked++
-		}
-	}
+	blocked := count(v.lateTries(), func(c *tap.Call) bool { return c.Status == late })
 	r.Armed = empty > 0 && blocked > 0
 	r.Arming = fmt.Sprintf("%d cancels of tries that never arrived, %d late tries answered with %d (1 of each required)", empty, blocked, late)
 }

@@ -2,6 +2,7 @@ package check
 
 import (
 	"net/http"
+	"slices"
 
 	"github.com/lockstep-tx/lockstep/chaos/history"
 	"github.com/lockstep-tx/lockstep/chaos/tap"
@@ -24,7 +25,7 @@ var rare = []struct {
 	count func(v *view) int
 }{
 	{"a leader changed with transactions in flight", func(v *view) int {
-		if !anyWindow(v, func(w *Window) bool { return w.InFlight > 0 }) {
+		if !slices.ContainsFunc(v.Windows, func(w Window) bool { return w.InFlight > 0 }) {
 			return 0
 		}
 		return v.Stores.Elections
@@ -42,43 +43,23 @@ var rare = []struct {
 		}
 		return n
 	}},
-	{"a try that arrived after its cancel was refused", func(v *view) (n int) {
-		for _, c := range v.lateTries() {
-			if c.Status == http.StatusConflict {
-				n++
-			}
-		}
-		return n
+	{"a try that arrived after its cancel was refused", func(v *view) int {
+		return count(v.lateTries(), func(c *tap.Call) bool { return c.Status == http.StatusConflict })
 	}},
-	{"a call arrived twice", func(v *view) int { return v.count(func(c *tap.Call) bool { return c.Kind == tap.Copy }) }},
+	{"a call arrived twice", func(v *view) int { return count(v.Calls, func(c *tap.Call) bool { return c.Kind == tap.Copy }) }},
 	{"a call with a stale epoch was refused", func(v *view) int {
-		return v.count(func(c *tap.Call) bool { return c.Status == http.StatusPreconditionFailed })
+		return count(v.Calls, func(c *tap.Call) bool { return c.Status == http.StatusPreconditionFailed })
 	}},
 	{"a watch's history was compacted, and its keys were reloaded", func(v *view) int { return v.Stores.Relisted }},
 	{"a region had more than 1,000 events to catch up on", func(v *view) int { return max(0, v.Lagged-gapMany) }},
-	{"drift was repaired", func(v *view) (n int) {
-		for _, r := range v.Repairs {
-			if r.Status == http.StatusOK {
-				n++
-			}
-		}
-		return n
+	{"drift was repaired", func(v *view) int {
+		return count(v.Repairs, func(r *tap.Repair) bool { return r.Status == http.StatusOK })
 	}},
-	{"drift was quarantined", func(v *view) (n int) {
-		for _, p := range v.Plants {
-			if p.Quarantined {
-				n++
-			}
-		}
-		return n
+	{"drift was quarantined", func(v *view) int {
+		return count(v.Plants, func(p *Plant) bool { return p.Quarantined })
 	}},
-	{"an overdraft was refused", func(v *view) (n int) {
-		for _, op := range v.Ops {
-			if op.Over && op.Outcome == history.OK && op.Value == history.Aborted {
-				n++
-			}
-		}
-		return n
+	{"an overdraft was refused", func(v *view) int {
+		return count(v.Ops, func(op *history.Op) bool { return op.Over && op.Outcome == history.OK && op.Value == history.Aborted })
 	}},
 	{"a region was lost within a second after it had acknowledged a global decision", lostAfterGlobal},
 	{"a request was repeated with the same gid", func(v *view) int { return v.kinds(history.Again, history.OK) }},
@@ -117,22 +98,11 @@ func Sometimes(e *Evidence) []Rare {
 // lostAfterGlobal counts the decisions that the loss of a region should have taken along, had they been durable in it alone.
 func lostAfterGlobal(v *view) (n int) {
 	for _, w := range v.Windows {
-		for i := range v.Ops {
-			if op := &v.Ops[i]; w.Lost && op.Everlasting() && op.End <= w.Injected && op.End > w.Injected-1e9 {
-				n++
-			}
-		}
+		n += count(v.Ops, func(op *history.Op) bool {
+			return w.Lost && op.Everlasting() && op.End <= w.Injected && op.End > w.Injected-1e9
+		})
 	}
 	return n
-}
-
-func anyWindow(v *view, is func(*Window) bool) bool {
-	for i := range v.Windows {
-		if is(&v.Windows[i]) {
-			return true
-		}
-	}
-	return false
 }
 
 // again counts confirms that were taken at two epochs of their slot.
@@ -152,20 +122,12 @@ func again(v *view) int {
 }
 
 // unknowns counts requests whose answer never came, and that ended so.
-func (v *view) unknowns(as history.Value) (n int) {
-	for _, op := range v.Ops {
-		if op.Outcome == history.Unknown && op.Kind != history.Read && v.outcome[op.Gid] == as {
-			n++
-		}
-	}
-	return n
+func (v *view) unknowns(as history.Value) int {
+	return count(v.Ops, func(op *history.Op) bool {
+		return op.Outcome == history.Unknown && op.Kind != history.Read && v.outcome[op.Gid] == as
+	})
 }
 
-func (v *view) kinds(kind history.Kind, o history.Outcome) (n int) {
-	for _, op := range v.all {
-		if op.Kind == kind && op.Outcome == o {
-			n++
-		}
-	}
-	return n
+func (v *view) kinds(kind history.Kind, o history.Outcome) int {
+	return count(v.all, func(op *history.Op) bool { return op.Kind == kind && op.Outcome == o })
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"hash/fnv"
 	"maps"
 	"slices"
 	"strings"
@@ -159,19 +158,13 @@ func (r *reading) changed(before *reading, ours func(region int, gid string) boo
 			if !before.settled(region, gid) || ours(region, gid) {
 				continue
 			}
-			if sum(before.image(region, gid)) != sum(r.image(region, gid)) {
+			if before.image(region, gid) != r.image(region, gid) {
 				out = append(out, fmt.Sprintf("%s of %s", gid, r.books[region].Region))
 			}
 		}
 	}
 	slices.Sort(out)
 	return out
-}
-
-func sum(text string) uint64 {
-	h := fnv.New64a()
-	_, _ = h.Write([]byte(text)) // it never fails
-	return h.Sum64()
 }
 
 // witness is what the suite's own checkers say of a seed's place in a look: of its transactions, or of its accounts. What goes

@@ -222,9 +222,7 @@ func (res *Result) Scenarios() (out []scenario.Result) {
 		c.Violations = append(c.Violations, "unrelated change: "+f)
 	}
 	c.Count = len(c.Violations)
-	if len(c.Violations) > violationsMax {
-		c.Violations = c.Violations[:violationsMax]
-	}
+	c.Violations = c.Violations[:min(c.Count, violationsMax)]
 	whole.Checks = []check.Result{c}
 	for _, p := range res.Problems {
 		whole.Reasons = append(whole.Reasons, "inconclusive: "+p)

@@ -307,12 +307,7 @@ func (w *world) sweep(ctx context.Context, each int, load **workload.Load) error
 
 // awaited says that something is still awaited of a seed.
 func (w *world) awaited() bool {
-	for _, s := range w.seeds {
-		if !s.over() && !w.given(s) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(w.seeds, func(s *Seed) bool { return !s.over() && !w.given(s) })
 }
 
 // given says that a seed's time is over: it is missed, or not repaired.
