@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -45,16 +44,7 @@ func (c *dtmCmd) Run(ctx context.Context, out io.Writer) error {
 			return usageError{fmt.Errorf("--store: there is no store %q: %v", s, dtm.Stores())}
 		}
 	}
-	if err := defaultBin(&c.Bin); err != nil {
-		return err
-	}
-	if c.Seed == 0 {
-		c.Seed = uint64(time.Now().UnixNano() % 1_000_000)
-	}
-	if err := os.MkdirAll(c.Out, 0o755); err != nil {
-		return err
-	}
-	slow, err := scenario.Calibrate(c.Out)
+	slow, err := prepareRun(&c.Bin, &c.Seed, c.Out)
 	if err != nil {
 		return err
 	}

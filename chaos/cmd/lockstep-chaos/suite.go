@@ -96,16 +96,7 @@ func (c *runCmd) Run(ctx context.Context, out io.Writer) error {
 	}
 	// With nothing named the sweep is part of the pull-request set, if it supports the participant.
 	sweeps = sweeps && !slices.Contains(c.Without, sweepID) && unsupported == nil && !c.NoFault
-	if err := defaultBin(&c.Bin); err != nil {
-		return err
-	}
-	if c.Seed == 0 {
-		c.Seed = uint64(time.Now().UnixNano() % 1_000_000)
-	}
-	if err := os.MkdirAll(c.Out, 0o755); err != nil {
-		return err
-	}
-	slow, err := scenario.Calibrate(c.Out)
+	slow, err := prepareRun(&c.Bin, &c.Seed, c.Out)
 	if err != nil {
 		return err
 	}
@@ -408,6 +399,18 @@ func (c *doctorCmd) serves(ctx context.Context, variable string) error {
 		return fmt.Errorf("%s: %w", variable, err)
 	}
 	return nil
+}
+
+// prepareRun fills in an omitted --bin and --seed, creates --out, and returns how much slower this machine is than the reference.
+func prepareRun(bin *string, seed *uint64, out string) (slow float64, _ error) {
+	if err := defaultBin(bin); err != nil {
+		return 0, err
+	}
+	*seed = cmp.Or(*seed, uint64(time.Now().UnixNano()%1_000_000))
+	if err := os.MkdirAll(out, 0o755); err != nil {
+		return 0, err
+	}
+	return scenario.Calibrate(out)
 }
 
 // defaultBin sets an omitted --bin to this program's directory.
