@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bytes"
 	"context"
 	"crypto/ed25519"
 	"crypto/x509"
@@ -54,17 +53,10 @@ func startChannels(ctx context.Context, bin, dir string) (m *merchants, err erro
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, time.Minute)
-	defer cancel()
-	for {
-		log, err := os.ReadFile(m.simulator.Log)
-		if bytes.Contains(log, []byte("ready")) {
-			return m, nil
-		}
-		if err := errors.Join(err, bench.Sleep(ctx, 50*time.Millisecond)); err != nil {
-			return nil, errors.Join(fmt.Errorf("the simulator did not start: %w: %s", err, log), m.simulator.Stop())
-		}
+	if err := m.simulator.AwaitText(ctx, "ready", time.Minute); err != nil {
+		return nil, errors.Join(fmt.Errorf("the simulator did not start: %w", err), m.simulator.Stop())
 	}
+	return m, nil
 }
 
 // nextRegion returns the arguments that connect one more region.

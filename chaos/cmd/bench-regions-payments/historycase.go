@@ -88,13 +88,13 @@ func (s *historyCase) takeSteps(ctx context.Context, steps []step) error {
 // nodesOf lists a region's processes in the order in which they start.
 func nodesOf(r *proc.Region) []*proc.Node { return []*proc.Node{r.Broker, r.Wallet, r.Coordinators[0]} }
 
-func (s *historyCase) readMemory(nodes ...*proc.Node) error {
+func (r *results) readMemory(nodes ...*proc.Node) error {
 	for _, n := range nodes {
 		bytes, err := process.PeakRSSBytes(n.PID())
 		if err != nil {
 			return fmt.Errorf("read the memory of %s: %w", n.Name, err)
 		}
-		s.noteMemory(n.Name, bytes)
+		r.noteMemory(n.Name, bytes)
 	}
 	return nil
 }

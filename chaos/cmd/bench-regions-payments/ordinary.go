@@ -12,7 +12,6 @@ import (
 	"github.com/lockstep-tx/lockstep/chaos/internal/checkout"
 	"github.com/lockstep-tx/lockstep/chaos/internal/planted"
 	"github.com/lockstep-tx/lockstep/chaos/proc"
-	process "github.com/lockstep-tx/lockstep/coordinator/bench/proc"
 )
 
 // This file has the phases that compare a payment's cost with that of --previous.
@@ -88,15 +87,11 @@ func (b *benchmark) reportUpkeep(ctx context.Context, s *shop) error {
 		return err
 	}
 	b.targets.AtMost("  age of verified-up-to", "%.0f s", time.Since(verified).Seconds(), recentLimit.Seconds())
-	var most int64
-	for _, n := range slices.Concat(nodesOf(s.Regions[0]), nodesOf(s.Regions[1]), s.Arbiter) {
-		bytes, err := process.PeakRSSBytes(n.PID())
-		if err != nil {
-			return fmt.Errorf("read the memory of %s: %w", n.Name, err)
-		}
-		most = max(most, bytes)
+	var r results
+	if err := r.readMemory(slices.Concat(nodesOf(s.Regions[0]), nodesOf(s.Regions[1]), s.Arbiter)...); err != nil {
+		return err
 	}
-	b.targets.AtMost("  memory of the largest process", "%.0f MB", float64(most)/1e6, 512)
+	b.targets.AtMost("  memory of the largest process", "%.0f MB", float64(r.memory)/1e6, 512)
 	return nil
 }
 

@@ -73,14 +73,9 @@ type ledgerTotals struct {
 	hash                  string
 }
 
-func totalsOf(ctx context.Context, r *proc.Region) (t ledgerTotals, err error) {
-	db, _, err := sqldb.Open(ctx, r.DB)
-	if err != nil {
-		return t, err
-	}
-	defer func() { err = errors.Join(err, db.Close()) }()
-	err = db.QueryRowContext(ctx, `SELECT sum(credits_posted - debits_posted), sum(debits_posted), sum(debits_pending + credits_pending),
-		sum(hashtext(id || ' ' || credits_posted || ' ' || debits_posted))::text FROM ledger_account WHERE id LIKE 'acct%'`).Scan(&t.balance, &t.debits, &t.held, &t.hash)
+func totalsOf(ctx context.Context, r *proc.Region) (t ledgerTotals, _ error) {
+	err := bench.Query(ctx, r.DB, `SELECT sum(credits_posted - debits_posted), sum(debits_posted), sum(debits_pending + credits_pending),
+		sum(hashtext(id || ' ' || credits_posted || ' ' || debits_posted))::text FROM ledger_account WHERE id LIKE 'acct%'`, []any{&t.balance, &t.debits, &t.held, &t.hash}, nil)
 	return t, err
 }
 
@@ -90,8 +85,7 @@ func (e *environment) verify(ctx context.Context, payments int64) error {
 	for _, list := range e.accounts {
 		want.balance += int64(len(list)) * deposit
 	}
-	for deadline := time.Now().Add(5 * time.Minute); ; {
-		var wrong error
+	return bench.Await(ctx, time.Second, func() (wrong error) {
 		for i, r := range e.regions {
 			got, err := totalsOf(ctx, r)
 			if i == 0 {
@@ -101,11 +95,6 @@ func (e *environment) verify(ctx context.Context, payments int64) error {
 				wrong = errors.Join(wrong, err, fmt.Errorf("%s has %+v, want %+v", r.Name, got, want))
 			}
 		}
-		if wrong == nil || time.Now().After(deadline) {
-			return wrong
-		}
-		if err := bench.Sleep(ctx, time.Second); err != nil {
-			return err
-		}
-	}
+		return wrong
+	})
 }

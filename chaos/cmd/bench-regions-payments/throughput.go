@@ -24,8 +24,7 @@ func (b *benchmark) throughput(ctx context.Context, s *shop) error {
 	} else {
 		fmt.Println("payments against pgbench: not measured without the pgbench phase")
 	}
-	calls, _ := c.executed.calls()
-	b.targets.AtMost("SQL statements per payment, including those inside functions", "%.1f", calls/c.Count(), 15)
+	b.targets.AtMost("SQL statements per payment, including those inside functions", "%.1f", c.statementsEach(), 15)
 	return nil
 }
 

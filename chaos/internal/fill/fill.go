@@ -22,6 +22,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/coordinator/store/etcdstore"
+	"github.com/lockstep-tx/lockstep/deploy/local"
 	"github.com/lockstep-tx/lockstep/region/history"
 	"github.com/lockstep-tx/lockstep/region/journal"
 	"github.com/lockstep-tx/lockstep/region/slot"
@@ -152,10 +153,7 @@ func shortenTopics(regionsFile string) error {
 		r.KafkaRetention = 2 * time.Hour
 		file.Regions[name] = r
 	}
-	if text, err = yaml.Marshal(file); err != nil {
-		return err
-	}
-	return os.WriteFile(regionsFile, text, 0o600)
+	return local.WriteRegionsFile(regionsFile, file)
 }
 
 func connected(ctx context.Context, url string, f func(*pgx.Conn) error) error {

@@ -19,7 +19,6 @@ import (
 	"net"
 	"net/http"
 	"strings"
-	"sync"
 
 	"github.com/dtm-labs/dtm/client/dtmcli"
 	"github.com/dtm-labs/dtm/client/dtmcli/dtmimp"
@@ -202,14 +201,12 @@ func Serve(ctx context.Context, all ...Options) error {
 			return errors.Join(err, p.Close())
 		}
 		s := &http.Server{Handler: p.Handler()}
-		var once sync.Once
 		g.Go(func() error {
 			err := s.Serve(l)
 			if errors.Is(err, http.ErrServerClosed) {
 				err = nil
 			}
-			once.Do(func() { err = errors.Join(err, p.Close()) })
-			return err
+			return errors.Join(err, p.Close())
 		})
 		g.Go(func() error { <-ctx.Done(); return s.Close() })
 	}
