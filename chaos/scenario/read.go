@@ -1,10 +1,8 @@
 package scenario
 
 import (
-	"cmp"
 	"context"
 	"errors"
-	"slices"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/chaos/check"
@@ -53,7 +51,11 @@ func (r *running) lag(ctx context.Context) int {
 
 // quiet waits until nothing is open any more, or until it should be so: what is left then is for the checkers.
 func (r *running) quiet(ctx context.Context) {
-	limit := r.scaled(cmp.Or(r.o.Quiet, quietLimit))
+	limit := r.o.Quiet
+	if limit == 0 {
+		limit = quietLimit
+	}
+	limit = r.scaled(limit)
 	end, calm := time.Now().Add(limit), 0
 	for time.Now().Before(end) && ctx.Err() == nil {
 		if !r.level(ctx) {
@@ -104,7 +106,12 @@ func (r *running) settled(ctx context.Context) bool {
 		return false
 	}
 	decided, _, err := r.journals(ctx)
-	return err == nil && !slices.ContainsFunc(decided, func(d check.Decided) bool { return !d.Finished })
+	for _, d := range decided {
+		if !d.Finished {
+			return false
+		}
+	}
+	return err == nil
 }
 
 // driven reads what coordinators still drive, once nothing should be open any more. One that does not answer is asked again.

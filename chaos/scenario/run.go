@@ -232,7 +232,10 @@ func (r *running) play(ctx context.Context) (e *check.Evidence, err error) {
 
 // underLoad runs the load and, in it, the fault.
 func (r *running) underLoad(ctx context.Context) error {
-	o := workload.Options{Seed: r.o.Seed, Lanes: r.o.Lanes, TryLimit: cmp.Or(r.s.TryLimit, time.Second), Timeout: transactionLimit, RetryLimit: 2, Repeats: !r.s.Lost, Global: globalPercent}
+	o := workload.Options{Seed: r.o.Seed, Lanes: r.o.Lanes, TryLimit: r.s.TryLimit, Timeout: transactionLimit, RetryLimit: 2, Repeats: !r.s.Lost, Global: globalPercent}
+	if o.TryLimit == 0 {
+		o.TryLimit = time.Second
+	}
 	o.Extras = r.o.Participant != nil
 	o.TryLimit <<= r.o.stretch
 	o.Timeout <<= r.o.stretch

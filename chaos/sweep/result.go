@@ -222,7 +222,9 @@ func (res *Result) Scenarios() (out []scenario.Result) {
 		c.Violations = append(c.Violations, "unrelated change: "+f)
 	}
 	c.Count = len(c.Violations)
-	c.Violations = c.Violations[:min(c.Count, violationsMax)]
+	if len(c.Violations) > violationsMax {
+		c.Violations = c.Violations[:violationsMax]
+	}
 	whole.Checks = []check.Result{c}
 	for _, p := range res.Problems {
 		whole.Reasons = append(whole.Reasons, "inconclusive: "+p)

@@ -257,10 +257,12 @@ func (w *world) put(ctx context.Context, s *Seed, t *candidate) (err error) {
 	// Not its age when the books were read, which takes long of large ones: a look goes back by this.
 	s.AgeMillis = s.Injected.UnixMilli() - t.rows[0].At
 	switch c.id {
-	case seed.D06, seed.D09:
+	case seed.D09:
 		s.Gid, s.Branch, s.Other = "", "", ""
 	case seed.D10:
 		s.Gid, s.Branch, s.Other = s.Planted.Gid, s.Planted.Branch, ""
+	case seed.D06:
+		s.Gid, s.Branch, s.Other = "", "", ""
 	case seed.D23:
 		s.Gid, s.Branch = "", ""
 	}

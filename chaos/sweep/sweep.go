@@ -307,7 +307,12 @@ func (w *world) sweep(ctx context.Context, each int, load **workload.Load) error
 
 // awaited says that something is still awaited of a seed.
 func (w *world) awaited() bool {
-	return slices.ContainsFunc(w.seeds, func(s *Seed) bool { return !s.over() && !w.given(s) })
+	for _, s := range w.seeds {
+		if !s.over() && !w.given(s) {
+			return true
+		}
+	}
+	return false
 }
 
 // given says that a seed's time is over: it is missed, or not repaired.

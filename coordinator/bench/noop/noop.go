@@ -11,7 +11,6 @@ package noop
 
 import (
 	"encoding/json"
-	"maps"
 	"net/http"
 	"slices"
 	"strconv"
@@ -133,7 +132,10 @@ func (p *Participants) Counts() Counts {
 // Firsts evaluates what was tracked since the last Control.
 func (p *Participants) Firsts() Firsts {
 	p.mu.Lock()
-	at := slices.Collect(maps.Values(p.first))
+	at := make([]time.Duration, 0, len(p.first))
+	for _, d := range p.first {
+		at = append(at, d)
+	}
 	f := Firsts{Gids: len(at), Confirms: p.calls}
 	p.mu.Unlock()
 	if len(at) == 0 {

@@ -10,7 +10,6 @@
 package peer
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -59,8 +58,14 @@ func StartDTMWith(ctx context.Context, store StoreConfig, dir string, o Options)
 	if err != nil {
 		return nil, err
 	}
-	o.HTTPPort, o.GRPCPort = cmp.Or(o.HTTPPort, ports[0]), cmp.Or(o.GRPCPort, ports[1])
-	o.LogLevel = cmp.Or(o.LogLevel, "warn")
+	for i, p := range []*int{&o.HTTPPort, &o.GRPCPort} {
+		if *p == 0 {
+			*p = ports[i]
+		}
+	}
+	if o.LogLevel == "" {
+		o.LogLevel = "warn"
+	}
 	p, err := proc.Start(Spec(bin, "dtm-"+store.Driver, store, dir, o))
 	if err != nil {
 		return nil, err

@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"fmt"
 	"io"
-	"maps"
 	"slices"
 	"text/tabwriter"
 
@@ -60,8 +59,12 @@ func (r *Run) Median(k Key) (rig.Sample, bool) {
 // Table writes the medians, grouped by API and number of clients, with the ratio of each contender's throughput to
 // Lockstep's (how many times faster Lockstep is) where Lockstep took part.
 func (r *Run) Table(w io.Writer) error {
+	keys := make([]Key, 0, len(r.Samples))
+	for k := range r.Samples {
+		keys = append(keys, k)
+	}
 	order := rig.Names()
-	keys := slices.SortedFunc(maps.Keys(r.Samples), func(a, b Key) int {
+	slices.SortFunc(keys, func(a, b Key) int {
 		return cmp.Or(cmp.Compare(a.API, b.API), cmp.Compare(a.Clients, b.Clients),
 			cmp.Compare(slices.Index(order, a.Contender), slices.Index(order, b.Contender)))
 	})

@@ -1,7 +1,6 @@
 package rig
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"database/sql"
@@ -59,7 +58,10 @@ func (r *Rig) StartPayees(ctx context.Context, p PayeesPlan) (*Payees, error) {
 	if err != nil {
 		return nil, err
 	}
-	out := &Payees{Process: started, Buyers: addrs[0], Merchants: addrs[1], BuyerAccounts: p.Buyers.N, MerchantsPaid: cmp.Or(p.MerchantsPaid, p.Merchants.N)}
+	out := &Payees{Process: started, Buyers: addrs[0], Merchants: addrs[1], BuyerAccounts: p.Buyers.N, MerchantsPaid: p.MerchantsPaid}
+	if out.MerchantsPaid == 0 {
+		out.MerchantsPaid = p.Merchants.N
+	}
 	if out.serverPID, err = serverPID(p.ServerURL, ""); err != nil {
 		return nil, err
 	}

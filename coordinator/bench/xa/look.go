@@ -96,7 +96,13 @@ func (b *Bed) prepared(ctx context.Context) ([]string, error) {
 		query, columns = `XA RECOVER`, 4
 	}
 	all, err := column(ctx, b.server, query, columns)
-	return slices.DeleteFunc(all, func(id string) bool { return !strings.HasPrefix(id, b.prefix) }), err
+	var ours []string
+	for _, id := range all {
+		if strings.HasPrefix(id, b.prefix) {
+			ours = append(ours, id)
+		}
+	}
+	return ours, err
 }
 
 // orphans counts the transactions of the whole server that are prepared, belong to no session, and are in no XA RECOVER:
