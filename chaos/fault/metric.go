@@ -7,7 +7,7 @@ import (
 	"github.com/lockstep-tx/lockstep/chaos/internal/metrictext"
 )
 
-// metric reads a metric without labels at a coordinator's admin address; 0 where nobody answers.
+// metric reads a metric at a coordinator's admin address; 0 where nobody answers.
 func metric(admin, name string) float64 {
 	c := http.Client{Timeout: 2 * time.Second}
 	resp, err := c.Get("http://" + admin + "/metrics")

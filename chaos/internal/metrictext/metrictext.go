@@ -11,6 +11,7 @@ import (
 )
 
 // Sums returns the samples by name, summed over their labels. A histogram has NAME_sum and NAME_count.
+// A sample with labels also appears alone, under a key such as NAME{origin="east"}.
 func Sums(text io.Reader) (map[string]float64, error) {
 	parser := expfmt.NewTextParser(model.UTF8Validation)
 	families, err := parser.TextToMetricFamilies(text)
@@ -20,7 +21,11 @@ func Sums(text io.Reader) (map[string]float64, error) {
 	samples, err := expfmt.ExtractSamples(&expfmt.DecodeOptions{}, slices.Collect(maps.Values(families))...)
 	sums := map[string]float64{}
 	for _, sample := range samples {
-		sums[string(sample.Metric[model.MetricNameLabel])] += float64(sample.Value)
+		name := string(sample.Metric[model.MetricNameLabel])
+		sums[name] += float64(sample.Value)
+		if series := sample.Metric.String(); series != name {
+			sums[series] = float64(sample.Value)
+		}
 	}
 	return sums, err
 }
