@@ -198,18 +198,48 @@ func (p *player) scenario(ctx context.Context, f Fault, isLast bool) error {
 		}
 	}
 	first, batches, began := len(p.orders), p.batches(), time.Now()
+	if p.usesWallets() {
+		return p.walletScenario(ctx, f, first)
+	}
 	watched, err := p.watchStatus(ctx, func() error { return p.underLoad(ctx, f, batches) })
 	if err != nil {
 		return err
 	}
-	if err := p.finalAnswers(ctx, p.orders[first:]); err != nil {
+	if err := p.settleAndCompare(ctx, f, first); err != nil {
+		return err
+	}
+	p.outcome.Compared = fmt.Sprintf("%s, %d batches; the daily report, balances, books and messages match the answers, and the %d regions are equal; %s",
+		p.committed(), p.batches()-batches, len(p.shops), watched)
+	if err := p.await(ctx, "the background scanner finishes a scan", func() error { return p.scannedSince(ctx, began) }); err != nil || !isLast {
+		return err
+	}
+	return p.payOut(ctx)
+}
+
+// walletScenario watches status until the regions have been compared.
+func (p *player) walletScenario(ctx context.Context, f Fault, firstOrder int) error {
+	_, err := p.watchStatus(ctx, func() error {
+		if err := p.incident(ctx, f); err != nil {
+			return &Violation{"the runbooks end with equal replicas and an outcome for every request", err}
+		}
+		return p.settleAndCompare(ctx, f, firstOrder)
+	})
+	if err != nil {
+		return err
+	}
+	return p.requireExercised(f)
+}
+
+// settleAndCompare gets an outcome for each of the scenario's requests, and checks the money against them.
+func (p *player) settleAndCompare(ctx context.Context, f Fault, firstOrder int) (err error) {
+	if err := p.finalAnswers(ctx, p.orders[firstOrder:]); err != nil {
 		return err
 	}
 	switch {
 	case p.usesWallets():
 		err = p.drained(ctx)
 	case p.Survives():
-		err = checkRefusals(p.orders[first:])
+		err = checkRefusals(p.orders[firstOrder:])
 	case f.Kind == drift:
 		err = p.sweep(ctx, f)
 	}
@@ -218,18 +248,7 @@ func (p *player) scenario(ctx context.Context, f Fault, isLast bool) error {
 	}
 	money, err := p.compare(ctx)
 	p.outcome.Checks = append(p.outcome.Checks, money)
-	if err != nil {
-		return err
-	}
-	if p.usesWallets() {
-		return p.requireExercised(f)
-	}
-	p.outcome.Compared = fmt.Sprintf("%s, %d batches; the daily report, balances, books and messages match the answers, and the %d regions are equal; %s",
-		p.committed(), p.batches()-batches, len(p.shops), watched)
-	if err := p.await(ctx, "the background scanner finishes a scan", func() error { return p.scannedSince(ctx, began) }); err != nil || !isLast {
-		return err
-	}
-	return p.payOut(ctx)
+	return err
 }
 
 // committed describes the requests that the current scenario's load has committed.
@@ -250,12 +269,6 @@ func (p *player) committed() string {
 }
 
 func (p *player) underLoad(ctx context.Context, f Fault, batches int) error {
-	if p.usesWallets() {
-		if err := p.incident(ctx, f); err != nil {
-			return &Violation{"the runbooks end with equal replicas and an outcome for every request", err}
-		}
-		return nil
-	}
 	if p.AllRequests && !p.Survives() { // In each scenario, because an earlier one may have replaced a database.
 		if err := p.failFirstAttempts(ctx); err != nil {
 			return err
