@@ -136,7 +136,7 @@ func (l *line) replay() error {
 	if err != nil {
 		return err
 	}
-	after, effects, serr := txn.Step(before, ev)
+	after, effects, serr := txn.Step(before, withExactDigest(ev, &before))
 	if text := message(serr); text != l.Error {
 		return fmt.Errorf("%w: %s of %s: the error was %q, the core says %q", ErrDiffers, l.Kind, before.Gid, l.Error, text)
 	}
@@ -164,6 +164,16 @@ func (l *line) replay() error {
 		return fmt.Errorf("%w: %s of %s: the effects were %v, the core says %v", ErrDiffers, l.Kind, before.Gid, l.Effects, said)
 	}
 	return nil
+}
+
+// withExactDigest restores a commit's digest of the branches, whose invalid UTF-8 bytes became U+FFFD in the trace.
+func withExactDigest(ev txn.Event, before *txn.State) txn.Event {
+	submit, ok := ev.(txn.Submit)
+	if digest := before.BranchDigest(); ok && submit.Spec.Checked == string([]rune(digest)) {
+		submit.Spec.Checked = digest
+		return submit
+	}
+	return ev
 }
 
 // plain writes the sign for bytes that are no text, which a digest has, as it is written after it was read: all of them are one sign in a

@@ -83,3 +83,22 @@ func TestATraceIsReplayed(t *testing.T) {
 		t.Error("a directory without a trace conforms")
 	}
 }
+
+func TestACheckedCommitIsReplayed(t *testing.T) {
+	s, prepared := written(t, txn.State{Gid: "g", Epoch: 101}, txn.Prepare{At: 5, Epoch: 101, Spec: txn.Spec{Mode: txn.ModeTCC}})
+	commit := txn.Submit{At: 7, Epoch: 101, Spec: txn.Spec{Mode: txn.ModeTCC, Checked: s.BranchDigest()}}
+	s, registered := written(t, s, txn.Register{At: 6, Epoch: 101, Branch: txn.Branch{ID: "late", Confirm: "c", Cancel: "x"}})
+	_, refused := written(t, s, commit)
+	commit.Spec.Checked = s.BranchDigest()
+	s, committed := written(t, s, commit)
+	if s.Phase != txn.PhaseCommitting || !strings.Contains(refused, "repeat the commit") {
+		t.Fatalf("want a refusal and a commit:\n%s%s", refused, committed)
+	}
+	dir := t.TempDir()
+	if err := os.WriteFile(filepath.Join(dir, "trace-1.jsonl"), []byte(prepared+registered+refused+committed), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if r, err := Dir(dir); err != nil || r.Transitions != 4 {
+		t.Errorf("%+v, %v", r, err)
+	}
+}
