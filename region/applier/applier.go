@@ -537,11 +537,11 @@ func (a *Applier) round(ctx context.Context, w *work) (progress bool, err error)
 			w.window, w.read = append(w.window, p), events[i].seq
 		}
 	}
-	if mutant.On(mutant.WatermarkTooEarly) && a.noteOf(w, w.read) {
-		delay.Wait(ctx, mutant.ApplyDelay)
-	}
 	if len(w.window) <= smallWindow {
 		release()
+	}
+	if mutant.On(mutant.WatermarkTooEarly) && a.noteOf(w, w.read) {
+		delay.Wait(ctx, noteManyEvery+mutant.ApplyDelay)
 	}
 	a.call(ctx, w)
 	// Only failing events stay, so that one account cannot fill the window with other accounts' events.
