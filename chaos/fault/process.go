@@ -3,16 +3,22 @@ package fault
 import (
 	"context"
 	"fmt"
+	"slices"
+	"strings"
 	"syscall"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/chaos/history"
 	"github.com/lockstep-tx/lockstep/chaos/proc"
+	"github.com/lockstep-tx/lockstep/region/delay"
 )
 
 // Kill sends SIGKILL to the coordinator in a region, with its embedded etcd where it has one, and starts it again.
 type Kill struct {
 	Region int
-	off    bool
+	// AfterCommit delays the kill until that coordinator has just acknowledged a client's commit.
+	AfterCommit bool
+	off         bool
 }
 
 // Name is kill's.
@@ -24,7 +30,10 @@ func (Kill) Available(Env) error { return nil }
 func (k Kill) disabled() Fault { k.off = true; return k }
 
 // Inject kills.
-func (k Kill) Inject(_ context.Context, e Env) (Active, error) {
+func (k Kill) Inject(ctx context.Context, e Env) (Active, error) {
+	if k.AfterCommit {
+		awaitCommit(ctx, e.Log, e.Deployment.Regions[k.Region].Name, e.wait(3*time.Second))
+	}
 	n := e.Deployment.Regions[k.Region].Coordinators[0]
 	a := &killed{n: n, e: e}
 	for _, op := range e.Log.Flying() {
@@ -36,6 +45,24 @@ func (k Kill) Inject(_ context.Context, e Env) (Active, error) {
 		n.Kill()
 	}
 	return a, nil
+}
+
+// awaitCommit returns when a region with requests in flight has just acknowledged a commit that only it has stored, or at the limit.
+// A restarted coordinator would not take that decision again by itself, so its loss shows.
+func awaitCommit(ctx context.Context, log *history.Log, region string, limit time.Duration) {
+	isThere := func(op history.Op) bool { return op.Region == region }
+	isOwnCommit := func(op history.Op) bool {
+		return isThere(op) && op.Kind == history.Commit && op.Value == history.Committed && !op.Global && strings.HasPrefix(op.Gid, "{"+op.From+"}")
+	}
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	for seen := len(log.Ops()); delay.Wait(ctx, time.Millisecond); {
+		ended := log.OpsFrom(seen)
+		if slices.ContainsFunc(ended, isOwnCommit) && slices.ContainsFunc(log.Flying(), isThere) {
+			return
+		}
+		seen += len(ended)
+	}
 }
 
 type killed struct {

@@ -90,7 +90,7 @@ func deposed(f fault.Fault, back bool) fault.Fault {
 // All are the scenarios of the pull-request set, in the order in which they run.
 func All() []Scenario {
 	all := []Scenario{
-		{ID: "P1", Title: "SIGKILL of a coordinator that has transactions in flight", Fault: fault.Kill{}, Hold: 500 * time.Millisecond, Arms: armed("I3", "I8", "I12"), Crash: true},
+		{ID: "P1", Title: "SIGKILL of a coordinator that has transactions in flight", Fault: fault.Kill{AfterCommit: true}, Hold: 500 * time.Millisecond, Arms: armed("I3", "I8", "I12"), Crash: true},
 		{ID: "P1-etcd", Title: "SIGKILL of the leader of a region's three-member etcd", Fault: fault.KillMember{}, Hold: 500 * time.Millisecond, Arms: armed("I3", "I8", "I12"), Pair: true, Three: true, Crash: true},
 		{ID: "P1-arbiter", Title: "SIGKILL of the leader of a three-member arbiter", Fault: fault.KillMember{Arbiter: true}, Hold: 500 * time.Millisecond, Arms: armed("I3", "I8", "I12"), Three: true, Crash: true},
 		{ID: "P2", Title: "SIGKILL of the coordinator at each phase of a transaction", Fault: fault.Phases{}, Hold: 500 * time.Millisecond, Arms: armed("I3", "I5", "I6", "I8", "I9", "I10"), Brokers: true},
