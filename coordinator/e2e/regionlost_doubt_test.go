@@ -17,6 +17,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/api/client"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
+	"github.com/lockstep-tx/lockstep/deploy/local"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
@@ -378,7 +379,10 @@ func (d *deployment) endedAs(all map[string]held, want map[string]bool) {
 	}
 }
 
-// again starts a child once more.
+// again starts a child once more, and waits until it listens.
 func (d *deployment) again(of map[string]*child, r string) {
-	of[r] = startChild(d.t, of[r].log, of[r].cmd.Path, of[r].cmd.Args[1:]...)
+	args := of[r].cmd.Args[1:]
+	of[r] = startChild(d.t, of[r].log, of[r].cmd.Path, args...)
+	server := local.Node{Addr: args[slices.Index(args, "--listen")+1]}
+	eventually(d.t, 30*time.Second, "the restarted server listens", func() bool { return !server.Refuses() })
 }
