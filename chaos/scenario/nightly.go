@@ -66,7 +66,7 @@ func Nightly() []Scenario {
 		{ID: "K9-tail", Title: "a broker is restored from older data", Fault: fault.TailLost(), Hold: time.Second, Arms: armed("I3", "I9", "I10")},
 		{ID: "K9-new", Title: "a topic is deleted and created again", Fault: fault.Recreated(), Hold: time.Second, Arms: armed("I3", "I9", "I10")},
 		{ID: "M5", Title: "a topic is read again from the start", Fault: fault.Replayed{}, Hold: time.Second, Arms: armed("I3")},
-		{ID: "M7", Title: "a malformed event stops one slot, and the others must continue", Fault: fault.Poisoned{}, Hold: time.Second, Arms: armed("I3", "I9", "I10")},
+		{ID: "M7", Title: "a malformed event stops one slot, and the others must continue", Fault: fault.Poisoned{}, Hold: 10 * time.Second, Arms: armed("I3", "I9", "I10")},
 		{ID: "S4", Title: "a region's etcd is full and refuses writes", Fault: fault.NoSpace{}, Hold: 4 * time.Second, Arms: armed("I3"), Pair: true},
 		{ID: "S5", Title: "a running coordinator's lease is revoked", Fault: fault.LeaseLost{}, Hold: time.Second, Arms: armed("I3"), Pair: true},
 		{ID: "M4", Title: "events are reordered and duplicated", Fault: fault.Disordered(), Hold: time.Second, Arms: armed("I3", "I9", "I10")},

@@ -54,7 +54,7 @@ func Shuffle(ctx context.Context, broker, region string, partition int, rnd *ran
 	var again []*kgo.Record
 	for range 2 {
 		for _, r := range all {
-			again = append(again, &kgo.Record{Topic: topic, Partition: int32(partition), Key: r.Key, Value: r.Value, Timestamp: r.Timestamp})
+			again = append(again, &kgo.Record{Topic: topic, Partition: int32(partition), Key: r.Key, Value: r.Value, Headers: r.Headers, Timestamp: r.Timestamp})
 		}
 	}
 	rnd.Shuffle(len(again), func(i, k int) { again[i], again[k] = again[k], again[i] })
@@ -103,6 +103,13 @@ func Poison(ctx context.Context, broker, region string, slot int, seq uint64) er
 	defer cancel()
 	key := binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint32(nil, uint32(slot)), seq)
 	r := &kgo.Record{Topic: "lockstep." + region, Partition: int32(slot % Partitions), Key: key, Value: []byte("this is no event")}
+	events, _, err := records(ctx, broker, r.Topic, slot%Partitions)
+	if err != nil {
+		return fmt.Errorf("read the headers of %s: %w", r.Topic, err)
+	}
+	if len(events) > 0 { // Readers skip a message without their deployment's header.
+		r.Headers = events[0].Headers
+	}
 	return cl.ProduceSync(ctx, r).FirstErr()
 }
 
