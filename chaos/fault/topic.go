@@ -222,6 +222,9 @@ func (a *altered) Recover(context.Context) error { return a.Cleanup() }
 // Recovered wants the other region to have dropped what came again, or to have asked for what was away; and the last that it lacked.
 func (a *altered) Recovered(ctx context.Context) (Evidence, error) {
 	return until(ctx, a.e.wait(30*time.Second), func() (Evidence, bool, error) {
+		if skipped := metric(a.reader.Admin[0], fmt.Sprintf(`lockstep_replication_oddities_total{kind="foreign_deployment", origin=%q}`, a.of.Name)); skipped > 0 {
+			return Evidence{}, false, fmt.Errorf("%s skipped %.0f altered messages as another deployment's, so the fault did not reach it", a.reader.Name, skipped)
+		}
 		now := a.coped()
 		now.again, now.filled = now.again-a.before.again, now.filled-a.before.filled
 		has, err := decidedIn(ctx, a.reader)
