@@ -31,11 +31,11 @@ func (k Kill) disabled() Fault { k.off = true; return k }
 
 // Inject kills.
 func (k Kill) Inject(ctx context.Context, e Env) (Active, error) {
-	if k.AfterCommit {
-		awaitCommit(ctx, e.Log, e.Deployment.Regions[k.Region].Name, e.wait(3*time.Second))
-	}
 	n := e.Deployment.Regions[k.Region].Coordinators[0]
 	a := &killed{n: n, e: e}
+	if k.AfterCommit {
+		a.timing = fmt.Sprintf(", it had just acknowledged a commit: %v", awaitCommit(ctx, e.Log, e.Deployment.Regions[k.Region].Name, e.wait(3*time.Second)))
+	}
 	for _, op := range e.Log.Flying() {
 		if op.Region == e.Deployment.Regions[k.Region].Name {
 			a.owned++
@@ -47,9 +47,9 @@ func (k Kill) Inject(ctx context.Context, e Env) (Active, error) {
 	return a, nil
 }
 
-// awaitCommit returns when a region with requests in flight has just acknowledged a commit that only it has stored, or at the limit.
+// awaitCommit returns true when a region with requests in flight has just acknowledged a commit that only it has stored, and false at the limit.
 // A restarted coordinator would not take that decision again by itself, so its loss shows.
-func awaitCommit(ctx context.Context, log *history.Log, region string, limit time.Duration) {
+func awaitCommit(ctx context.Context, log *history.Log, region string, limit time.Duration) bool {
 	isThere := func(op history.Op) bool { return op.Region == region }
 	isOwnCommit := func(op history.Op) bool {
 		return isThere(op) && op.Kind == history.Commit && op.Value == history.Committed && !op.Global && strings.HasPrefix(op.Gid, "{"+op.From+"}")
@@ -59,21 +59,23 @@ func awaitCommit(ctx context.Context, log *history.Log, region string, limit tim
 	for seen := len(log.Ops()); delay.Wait(ctx, time.Millisecond); {
 		ended := log.OpsFrom(seen)
 		if slices.ContainsFunc(ended, isOwnCommit) && slices.ContainsFunc(log.Flying(), isThere) {
-			return
+			return true
 		}
 		seen += len(ended)
 	}
+	return false
 }
 
 type killed struct {
-	n     *proc.Node
-	e     Env
-	owned int64
+	n      *proc.Node
+	e      Env
+	owned  int64
+	timing string // added to the evidence
 }
 
 func (a *killed) Effective(ctx context.Context) (Evidence, error) {
 	return until(ctx, a.e.wait(3*time.Second), func() (Evidence, bool, error) {
-		ev := Evidence{fmt.Sprintf("%s (pid %d) killed: %v, its port refuses connections: %v, it had received %d transactions", a.n.Name, a.n.PID(), !a.n.Alive(), a.n.Refuses(), a.owned),
+		ev := Evidence{fmt.Sprintf("%s (pid %d) killed: %v, its port refuses connections: %v, it had received %d transactions%s", a.n.Name, a.n.PID(), !a.n.Alive(), a.n.Refuses(), a.owned, a.timing),
 			map[string]int64{"in_flight_there": a.owned}}
 		return ev, !a.n.Alive() && a.n.Refuses() && a.owned > 0, nil
 	})
