@@ -73,11 +73,29 @@ var fencedMax = 30 * time.Second
 func (b *Barrier) soon(ctx context.Context, tx *sql.Tx, f func(ctx context.Context, tx *sql.Tx) error) error {
 	limited, cancel := context.WithTimeout(ctx, fencedMax)
 	defer cancel()
-	err := b.letGo(limited, tx, f)
+	err := b.limitStatements(limited, tx)
+	if err == nil {
+		err = b.letGo(limited, tx, f)
+	}
 	if err != nil && limited.Err() != nil && ctx.Err() == nil {
 		return fmt.Errorf("the repair has taken more than the %v for which calls wait: %v", fencedMax, err) //nolint:errorlint // a cut connection would be tried again
 	}
 	return err
+}
+
+// limitStatements makes PostgreSQL end each further statement of tx after the time that ctx has left, unless its own limit is shorter.
+// The driver's cancel request is not enough: the server ignores one that arrives between two messages, and the statement would keep its locks.
+func (b *Barrier) limitStatements(ctx context.Context, tx *sql.Tx) error {
+	deadline, isSet := ctx.Deadline()
+	if b.kind != PostgreSQL || !isSet {
+		return nil
+	}
+	const lower = `SELECT set_config('statement_timeout', $1::bigint::text, true)
+		WHERE extract(epoch FROM current_setting('statement_timeout')::interval) * 1000 NOT BETWEEN 1 AND $1::bigint`
+	if _, err := tx.ExecContext(ctx, lower, max(time.Until(deadline).Milliseconds(), 0)+1); err != nil {
+		return fmt.Errorf("limit the repair's statements: %w", err)
+	}
+	return nil
 }
 
 // letGo runs f, and has the server end what it still does when ctx ends. MySQL would go on with its statement, and keep the locks for as long: the
