@@ -92,7 +92,7 @@ func (l *issueList) addAtRisk(failed string, risk AtRisk) {
 	const runbook = "runbooks/region-lost.md#the-at-risk-policy"
 	change := Action{Kind: ChangeAtRisk, Region: failed}
 	if len(risk.Differing) > 0 {
-		l.add(rankAccounts, runbook, change, "the at-risk policy of %s is not in force at %s; set it again", failed, strings.Join(risk.Differing, ", "))
+		l.add(rankAccounts, runbook, change, "the at-risk policy of %s is not in force at %s; set it again", failed, strings.Join(risk.Differing, ", ")).about(partPolicy, failed)
 	}
 	impact := health.Impact{Effect: risk.Refuses, Runbook: runbook, Critical: risk.Policy == slot.Block}
 	rank := rankRecovery

@@ -53,9 +53,11 @@ const (
 	partRecovery     health.Kind = "recovery"
 	partVerification health.Kind = "verification"
 	partSurvival     health.Kind = "survival"
+	partDivergence   health.Kind = "divergence"
+	partStoppedSlot  health.Kind = "stopped slot"
 )
 
-// layers has each kind after those that it depends on.
+// layers has each kind after those that it depends on. A divergence and a stopped slot are in none, because they outlast their causes.
 var layers = []health.Kind{
 	health.Arbiter, health.Region, health.Etcd, health.Journal, health.Participant, health.Kafka, partArbiterLink, partLink, partReplication, partBound,
 	partCalls, partOperation, partAccounts, partPolicy, partClock, health.Coordinator, partTransactions, partClients, partReplicas, partStuck,

@@ -11,6 +11,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/health"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/paths"
+	"github.com/lockstep-tx/lockstep/region/place"
 	"github.com/lockstep-tx/lockstep/region/replica"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
@@ -135,5 +136,31 @@ func TestASilentRegionsClientsDoNotCountAsUnaffected(t *testing.T) {
 	status.Regions[0].Components = []health.Component{health.Observed(health.Participant, "east", "pay", io.EOF)}
 	if status.addClients(); !strings.Contains(status.Issues[0].Clients, "participant in east may fail, and is not counted") {
 		t.Error(status.Issues[0].Clients)
+	}
+}
+
+func TestAPolicyThatIsNotInForceNamesItsPart(t *testing.T) {
+	var list issueList
+	list.addAtRisk("east", AtRisk{Differing: []string{"wallet in west"}})
+	if got := list[rankAccounts][0].Part; got != (Part{Kind: partPolicy, Region: "east"}) {
+		t.Errorf("the issue is about %v", got)
+	}
+}
+
+func TestDamagedHistoryNamesItsPartAndIsNoConsequence(t *testing.T) {
+	for want, damage := range map[Part]func(*adminclient.RegionStatus){
+		{Kind: partDivergence, Region: "east"}:  func(s *adminclient.RegionStatus) { s.Diverged = []place.Diverged{{Gid: "g", Why: "unknown here"}} },
+		{Kind: partStoppedSlot, Region: "east"}: func(s *adminclient.RegionStatus) { s.Unpublishable = map[int]string{4: "broken"} },
+		{Kind: partStoppedSlot, Region: "east", From: "west"}: func(s *adminclient.RegionStatus) {
+			s.Origins[0].Stopped = []replica.SlotStop{{Slot: 4, Reason: "another chain"}}
+		},
+	} {
+		status := regionsWithFailingClients(60_000)
+		east := status.Regions[0].Status
+		east.Failing = map[string]string{"journal": "no space left"}
+		damage(east)
+		if first := status.listIssues(&slot.Map{})[0]; first.Part != want || first.CausedBy != "" {
+			t.Errorf("the first issue is %+v, want an independent one about %v", first, want)
+		}
 	}
 }

@@ -160,12 +160,12 @@ func (l *issueList) addRegion(r *Region, lost map[string]int) {
 		l.addImpact(rankStopped, health.Impacts[health.Coordinator], Action{Kind: ShowDetails}, "some coordinators in %s do not answer (%s): %s", r.Region, r.State, r.whySilent()).about(health.Coordinator, r.Region)
 	}
 	if diverged := r.Status.Diverged; len(diverged) > 0 {
-		l.add(rankStopped, "runbooks/divergence.md", Action{Kind: ListDivergence}, "%d transactions of %s must be posted: %s", len(diverged), r.Region, text.Shorten(diverged[0].Why, 200))
+		l.add(rankStopped, "runbooks/divergence.md", Action{Kind: ListDivergence}, "%d transactions of %s must be posted: %s", len(diverged), r.Region, text.Shorten(diverged[0].Why, 200)).about(partDivergence, r.Region)
 	} else if r.Forced > 0 {
 		l.add(rankRecovery, "runbooks/region-lost.md", Action{Kind: ListInDoubt, Region: r.Region}, "%d slots that %s took in a failover have not recovered", r.Forced, r.Region).about(partRecovery, r.Region)
 	}
 	if broken := slices.Sorted(maps.Keys(r.Status.Unpublishable)); len(broken) > 0 {
-		l.add(rankStopped, "runbooks/slot-stopped.md", Action{Kind: ScanDrift}, "slot %d of %s does not replicate: %s", broken[0], r.Region, text.Shorten(r.Status.Unpublishable[broken[0]], 200))
+		l.add(rankStopped, "runbooks/slot-stopped.md", Action{Kind: ScanDrift}, "slot %d of %s does not replicate: %s", broken[0], r.Region, text.Shorten(r.Status.Unpublishable[broken[0]], 200)).about(partStoppedSlot, r.Region)
 	}
 	for _, origin := range r.Status.Origins {
 		switch stop := firstStop(&origin, lost[origin.Region] > 0); {
@@ -173,7 +173,7 @@ func (l *issueList) addRegion(r *Region, lost map[string]int) {
 		case stop.Missing: // It continues when its origin answers.
 			l.add(rankStopped, "runbooks/slot-stopped.md", Action{Kind: CheckRegion, Region: origin.Region}, "slot %d of %s waits for missing events in %s: %s", stop.Slot, origin.Region, r.Region, text.ShortenCause(stop.Reason, 400)).between(partReplication, origin.Region, r.Region)
 		default:
-			l.add(rankStopped, "runbooks/slot-stopped.md", Action{Kind: Unstop, Region: r.Region, From: origin.Region, Slots: strconv.Itoa(stop.Slot)}, "replication of slot %d from %s to %s has stopped; repair the cause first: %s", stop.Slot, origin.Region, r.Region, text.Shorten(stop.Reason, 200))
+			l.add(rankStopped, "runbooks/slot-stopped.md", Action{Kind: Unstop, Region: r.Region, From: origin.Region, Slots: strconv.Itoa(stop.Slot)}, "replication of slot %d from %s to %s has stopped; repair the cause first: %s", stop.Slot, origin.Region, r.Region, text.Shorten(stop.Reason, 200)).between(partStoppedSlot, origin.Region, r.Region)
 		}
 	}
 }
