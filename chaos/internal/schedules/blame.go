@@ -16,6 +16,9 @@ import (
 // withInner returns a fault and all that it contains.
 func (f Fault) withInner() []Fault {
 	all := []Fault{f}
+	if f.Kind == addedPartitions { // It ends by killing the region's coordinator.
+		all = append(all, Fault{Kind: kill, Region: f.Region})
+	}
 	for _, inner := range f.During {
 		all = append(all, inner.withInner()...)
 	}
@@ -76,7 +79,11 @@ func (f Fault) components() []string {
 	case handover:
 		return []string{"operation"}
 	default: // The others lose or replace several servers, and need a recovery.
-		return []string{"region", "coordinator", "etcd", "journal", "participant", "kafka", "arbiter link", "link", "replication", "calls", "operation", "at-risk policy", "recovery"}
+		kinds := []string{"region", "coordinator", "etcd", "journal", "participant", "kafka", "arbiter link", "link", "replication", "calls", "operation", "at-risk policy", "recovery"}
+		if f.Kind == survive { // Nobody acts there, so nothing may need an operator.
+			return kinds
+		}
+		return append(kinds, "divergence", "stopped slot")
 	}
 }
 

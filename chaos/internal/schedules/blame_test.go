@@ -46,3 +46,30 @@ func TestAWarningAboutKafkaIsNoHeadlineForADatabaseOutage(t *testing.T) {
 		}
 	}
 }
+
+func TestAddedPartitionsMayFailRequestsOnlyFromTheirRestartOn(t *testing.T) {
+	f := Fault{Kind: addedPartitions, Region: "east"}
+	if reach := f.reachOf(f.label()); len(reach.Any)+len(reach.All) > 0 {
+		t.Errorf("adding the partitions reaches %v", reach)
+	}
+	if reach := f.reachOf(Fault{Kind: kill, Region: "east"}.label()); strings.Join(reach.Any, " ") != "east" {
+		t.Errorf("the restart reaches %v, want east", reach)
+	}
+}
+
+func TestOnlyADisasterWithAnOperatorExplainsDamagedHistory(t *testing.T) {
+	for _, part := range []string{"divergence", "stopped slot"} {
+		var h headline
+		h.Part.Kind, h.Part.Region = part, "west"
+		for f, want := range map[*Fault]bool{
+			{Kind: forkedRegion, Region: "east"}:                 true,
+			{Kind: reversedFailover, Region: "west", To: "east"}: true,
+			{Kind: survive, Outage: disksOutage, Region: "west"}: false,
+			{Kind: kill, Region: "west"}:                         false,
+		} {
+			if got := f.explains(h); got != want {
+				t.Errorf("%s explains a %s: %v", f, part, got)
+			}
+		}
+	}
+}

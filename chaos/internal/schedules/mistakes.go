@@ -85,11 +85,13 @@ func (p *player) addPartitions(ctx context.Context, f Fault, region *proc.Region
 	if err := p.everyRoutePays(ctx); err != nil {
 		return err
 	}
-	region.Coordinators[0].Kill()
-	if err := region.Coordinators[0].Start(ctx); err != nil {
-		return &Violation{"a coordinator starts on a topic with added partitions", err}
-	}
-	return nil
+	return p.recorder.During(Fault{Kind: kill, Region: f.Region}.label(), func() error {
+		region.Coordinators[0].Kill()
+		if err := region.Coordinators[0].Start(ctx); err != nil {
+			return &Violation{"a coordinator starts on a topic with added partitions", err}
+		}
+		return nil
+	})
 }
 
 // makeReadOnly makes the service's database read-only and ends its sessions.
