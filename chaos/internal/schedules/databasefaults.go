@@ -9,6 +9,8 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/lockstep-tx/lockstep/chaos/history"
 	"github.com/lockstep-tx/lockstep/chaos/internal/bench"
 	"github.com/lockstep-tx/lockstep/chaos/proc"
@@ -202,13 +204,22 @@ func (p *player) retryUnreplicated(ctx context.Context, region *proc.Region, pai
 		return nil, err
 	}
 	retried := []*order{p.newReturn(refund, paid, 20), p.newOrder(payment, paid.from, paid.to, 30), p.newOrder(deposit, paid.from, paid.to, 500)}
-	for _, o := range retried {
-		if err := p.awaitCommit(ctx, "a request succeeds after its first attempt has timed out", o, region.Name); err != nil {
-			return nil, err
-		}
+	if err := sideBySide(retried, func(o *order) error {
+		return p.awaitCommit(ctx, "a request succeeds after its first attempt has timed out", o, region.Name)
+	}); err != nil {
+		return nil, err
 	}
 	p.effect("%s acknowledged a refund, a payment and a deposit after their first attempts had timed out", region.Name)
 	return retried, failCalls(ctx, region, "")
+}
+
+// sideBySide lets the orders wait for their timeouts together. In turn, they would prolong an outage beyond a short retention.
+func sideBySide(orders []*order, send func(*order) error) error {
+	var all errgroup.Group
+	for _, o := range orders {
+		all.Go(func() error { return send(o) })
+	}
+	return all.Wait()
 }
 
 // failCalls makes a region's service fail the branch calls whose entries match a condition. "" ends that.

@@ -183,16 +183,15 @@ func (p *player) loseRegion(ctx context.Context, f Fault) error {
 
 // repeatAfterFailover repeats requests in the failover's target. Only the policy allow must answer them before the recovery.
 func (p *player) repeatAfterFailover(ctx context.Context, f Fault, retried []*order) error {
-	for _, o := range retried {
-		if !f.Allow {
-			for range p.shops {
-				p.sendOnce(ctx, o)
-			}
-		} else if err := p.awaitCommit(ctx, "a retried request is answered after the failover", o, f.To); err != nil {
-			return err
+	return sideBySide(retried, func(o *order) error {
+		if f.Allow {
+			return p.awaitCommit(ctx, "a retried request is answered after the failover", o, f.To)
 		}
-	}
-	return nil
+		for range p.shops {
+			p.sendOnce(ctx, o)
+		}
+		return nil
+	})
 }
 
 func brokersOf(region *proc.Region) []*proc.Node {
