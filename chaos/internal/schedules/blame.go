@@ -78,12 +78,12 @@ func (f Fault) components() []string {
 		return []string{"clock"}
 	case handover:
 		return []string{"operation"}
+	case forkedRegion:
+		return append(Fault{Kind: regionLoss}.components(), "stopped slot")
+	case reversedFailover:
+		return append(Fault{Kind: regionLoss}.components(), "divergence")
 	default: // The others lose or replace several servers, and need a recovery.
-		kinds := []string{"region", "coordinator", "etcd", "journal", "participant", "kafka", "arbiter link", "link", "replication", "calls", "operation", "at-risk policy", "recovery"}
-		if f.Kind == survive { // Nobody acts there, so nothing may need an operator.
-			return kinds
-		}
-		return append(kinds, "divergence", "stopped slot")
+		return []string{"region", "coordinator", "etcd", "journal", "participant", "kafka", "arbiter link", "link", "replication", "calls", "operation", "at-risk policy", "recovery"}
 	}
 }
 

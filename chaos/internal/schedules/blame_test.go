@@ -57,13 +57,14 @@ func TestAddedPartitionsMayFailRequestsOnlyFromTheirRestartOn(t *testing.T) {
 	}
 }
 
-func TestOnlyADisasterWithAnOperatorExplainsDamagedHistory(t *testing.T) {
+func TestOnlyTheDisasterThatDamagesHistoryExplainsIt(t *testing.T) {
 	for _, part := range []string{"divergence", "stopped slot"} {
 		var h headline
 		h.Part.Kind, h.Part.Region = part, "west"
 		for f, want := range map[*Fault]bool{
-			{Kind: forkedRegion, Region: "east"}:                 true,
-			{Kind: reversedFailover, Region: "west", To: "east"}: true,
+			{Kind: forkedRegion, Region: "east"}:                 part == "stopped slot",
+			{Kind: reversedFailover, Region: "west", To: "east"}: part == "divergence",
+			{Kind: duplicateCoordinator, Region: "west"}:         false,
 			{Kind: survive, Outage: disksOutage, Region: "west"}: false,
 			{Kind: kill, Region: "west"}:                         false,
 		} {
