@@ -112,6 +112,7 @@ type Barrier struct {
 
 	contact contact
 	stuck   stuckCalls
+	failing failingCalls
 	store   storeguard.Memory
 	// fileName is the result of sqliteName.
 	fileName atomic.Pointer[string]

@@ -27,17 +27,22 @@ func (r *workRun) bounded(ctx context.Context) (context.Context, context.CancelF
 
 // run answers the calls at some indexes, which are of distinct branches.
 // A call that may be stuck runs alone. If it succeeds, its slot is free again, and the others of that slot share a batch.
+// Calls that have failed before share a batch of their own, so they need only one commit once the cause is gone.
 func (r *workRun) run(ctx context.Context, indexes []int) {
 	for len(indexes) > 0 {
-		var free, stuck []int
+		var free, failing, stuck []int
 		for _, i := range indexes {
-			if r.work.LockWait > 0 && r.b.stuck.has(r.calls[i]) {
+			switch {
+			case r.work.LockWait > 0 && r.b.stuck.has(r.calls[i]):
 				stuck = append(stuck, i)
-			} else {
+			case r.b.failing.has(r.calls[i]):
+				failing = append(failing, i)
+			default:
 				free = append(free, i)
 			}
 		}
 		r.together(ctx, free)
+		r.together(ctx, failing)
 		if len(stuck) == 0 {
 			return
 		}
@@ -79,6 +84,9 @@ func (r *workRun) together(ctx context.Context, indexes []int) {
 	}
 	for _, i := range indexes {
 		r.alone(ctx, i)
+		if len(indexes) > 1 && r.results[i].Err != nil {
+			r.b.failing.add(r.calls[i])
+		}
 	}
 }
 
