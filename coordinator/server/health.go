@@ -195,9 +195,7 @@ func (h *grpcHealth) Watch(req *healthpb.HealthCheckRequest, stream healthpb.Hea
 		if h.s.stopping.Load() {
 			return status.Error(codes.Unavailable, "the coordinator is stopping")
 		}
-		select {
-		case <-time.After(250 * time.Millisecond):
-		case <-stream.Context().Done():
+		if !delay.Wait(stream.Context(), 250*time.Millisecond) {
 			return status.FromContextError(stream.Context().Err()).Err()
 		}
 	}

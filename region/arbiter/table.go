@@ -2,6 +2,7 @@ package arbiter
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"strings"
 
@@ -25,6 +26,18 @@ func (a *Arbiter) Get(ctx context.Context, table, key string) (Row, error) {
 	}
 	if len(got.Kvs) > 0 {
 		row.Value, row.Rev = got.Kvs[0].Value, got.Kvs[0].ModRevision
+	}
+	return row, nil
+}
+
+// GetJSON is Get that also decodes the row into value. It leaves value unchanged if there is no row.
+func (a *Arbiter) GetJSON(ctx context.Context, table, key string, value any) (Row, error) {
+	row, err := a.Get(ctx, table, key)
+	if err != nil || row.Rev == 0 {
+		return row, err
+	}
+	if err := json.Unmarshal(row.Value, value); err != nil {
+		return row, fmt.Errorf("the arbiter's row %s/%s: %w", table, key, err)
 	}
 	return row, nil
 }

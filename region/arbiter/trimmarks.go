@@ -2,7 +2,6 @@ package arbiter
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -38,12 +37,9 @@ func (m TrimMarks) CheckSeal(n int, seal *slot.Seal) error {
 // TrimMarks reads the marks, and returns their revision.
 func (a *Arbiter) TrimMarks(ctx context.Context) (TrimMarks, int64, error) {
 	marks := TrimMarks{}
-	row, err := a.Get(ctx, survival.Table, trimMarksKey)
-	if err != nil || row.Rev == 0 {
-		return marks, 0, err
-	}
-	if err := json.Unmarshal(row.Value, &marks); err != nil {
-		return nil, 0, fmt.Errorf("decode the trim marks: %w", err)
+	row, err := a.GetJSON(ctx, survival.Table, trimMarksKey, &marks)
+	if err != nil {
+		return nil, 0, err
 	}
 	return marks, row.Rev, nil
 }

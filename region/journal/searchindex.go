@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/record"
+	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
@@ -86,10 +87,7 @@ func (j *database) maxOf(ctx context.Context, column, table string) (id int64, e
 // It indexes as many rows as were appended after settled at full speed, so it keeps up with any traffic. It rests between further blocks.
 func (j *database) UpdateSearchIndex(ctx context.Context, settled int64) (newest int64, err error) {
 	return j.updateSearchIndex(ctx, settled, blocksPerUpdate, func(took time.Duration) {
-		select {
-		case <-time.After(backlogRest * took):
-		case <-ctx.Done(): // The next statement reports it.
-		}
+		delay.Wait(ctx, backlogRest*took) // If ctx ends, the next statement reports it.
 	})
 }
 

@@ -8,8 +8,8 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"slices"
-	"time"
 
+	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
@@ -130,10 +130,7 @@ func (s *split) readSources(ctx context.Context) error {
 	if s.identity = commonIdentity(found); s.identity.Conflict != "" {
 		return errors.New(s.identity.Conflict)
 	}
-	select {
-	case <-time.After(quietFor):
-	case <-ctx.Done(): // The next statement reports it.
-	}
+	delay.Wait(ctx, quietFor) // If ctx ends, the next statement reports it.
 	parts, err := s.sources[0].sourceParts(ctx)
 	if err == nil && parts[partProbe] != probed {
 		return errors.New("a coordinator is using the journal; stop the region's coordinators first")

@@ -3,7 +3,6 @@ package place
 import (
 	"context"
 	"encoding/json"
-	"fmt"
 	"maps"
 	"time"
 
@@ -23,14 +22,8 @@ const givenUpTable = "given-up"
 
 func readGivenUp(ctx context.Context, a *arbiter.Arbiter, region string) (arbiter.Row, map[int]slot.Epoch, error) {
 	epochs := map[int]slot.Epoch{}
-	row, err := a.Get(ctx, givenUpTable, region)
-	if err != nil || row.Rev == 0 {
-		return row, epochs, err
-	}
-	if err := json.Unmarshal(row.Value, &epochs); err != nil {
-		return row, nil, fmt.Errorf("the arbiter's row %s/%s: %w", givenUpTable, region, err)
-	}
-	return row, epochs, nil
+	row, err := a.GetJSON(ctx, givenUpTable, region, &epochs)
+	return row, epochs, err
 }
 
 // RecordGivenUp notes, by slot, the epochs whose events a region has lost. Call it before their failover.

@@ -22,7 +22,6 @@ const (
 	noRows    = "FALSE"
 	ofBranch  = " o WHERE o.gid = t.gid AND o.branch_id = t.branch_id"
 	hasRow    = "EXISTS (SELECT FROM {schema}.barrier" + ofBranch
-	hasEntry  = "EXISTS (SELECT FROM lockstep_entry" + ofBranch + ")"
 	rowIsLost = `\.barrier/(DELETE|gid|branch_id|op|barrier_id)$`
 )
 

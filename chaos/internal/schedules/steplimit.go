@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"regexp"
 	"time"
+
+	"github.com/lockstep-tx/lockstep/region/delay"
 )
 
 // nextStep matches the start of each step of region recover.
@@ -52,9 +54,7 @@ func within(ctx context.Context, limit time.Duration, try func() error) error {
 		if err == nil || time.Now().After(deadline) {
 			return err
 		}
-		select {
-		case <-time.After(300 * time.Millisecond):
-		case <-ctx.Done():
+		if !delay.Wait(ctx, 300*time.Millisecond) {
 			return fmt.Errorf("%w: %w", context.Cause(ctx), err)
 		}
 	}

@@ -2,12 +2,12 @@ package main
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/internal/control"
+	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/failover"
 )
 
@@ -60,10 +60,8 @@ func (w *continuousWatch) watch() error {
 				next(w.e.out, advice.next)
 			}
 		}
-		select {
-		case <-time.After(pause):
-		case <-w.e.ctx.Done():
-			return context.Cause(w.e.ctx)
+		if err := delay.Sleep(w.e.ctx, pause); err != nil {
+			return err
 		}
 	}
 	return w.out.err

@@ -3,21 +3,14 @@ package control
 import (
 	"context"
 	"encoding/json"
-	"fmt"
 )
 
 // readRow decodes a JSON row of the arbiter, and leaves out unchanged if there is none.
 func (s deployment) readRow(ctx context.Context, table, key string, out any) error {
 	ctx, cancel := s.within(ctx)
 	defer cancel()
-	row, err := s.Arbiter.Get(ctx, table, key)
-	if err != nil || row.Rev == 0 {
-		return err
-	}
-	if err := json.Unmarshal(row.Value, out); err != nil {
-		return fmt.Errorf("the arbiter's row %s/%s: %w", table, key, err)
-	}
-	return nil
+	_, err := s.Arbiter.GetJSON(ctx, table, key, out)
+	return err
 }
 
 // writeRow replaces a JSON row. It fails if another writer is faster.

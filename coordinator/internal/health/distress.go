@@ -3,7 +3,6 @@ package health
 import (
 	"context"
 	"encoding/json"
-	"fmt"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/region/arbiter"
@@ -25,14 +24,8 @@ type Distress struct {
 
 // ReadDistress returns the zero value if the region has no message.
 func ReadDistress(ctx context.Context, a *arbiter.Arbiter, region string) (found Distress, revision int64, _ error) {
-	row, err := a.Get(ctx, distressTable, region)
-	if err != nil || row.Rev == 0 {
-		return found, 0, err
-	}
-	if err := json.Unmarshal(row.Value, &found); err != nil {
-		return found, 0, fmt.Errorf("the arbiter's row %s/%s: %w", distressTable, region, err)
-	}
-	return found, row.Rev, nil
+	row, err := a.GetJSON(ctx, distressTable, region, &found)
+	return found, row.Rev, err
 }
 
 // Write replaces the region's message. Without a Cause, it deletes one from the same address.

@@ -35,13 +35,9 @@ func Grant(ctx context.Context, arb *arbiter.Arbiter, failed string, epochs map[
 func Covers(ctx context.Context, arb *arbiter.Arbiter, failed string, epochs map[int]slot.Epoch) (bool, error) {
 	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
-	row, err := arb.Get(ctx, table, failed)
-	if err != nil || row.Rev == 0 {
-		return false, err
-	}
 	var waived map[int]slot.Epoch
-	if err := json.Unmarshal(row.Value, &waived); err != nil {
-		return false, fmt.Errorf("decode the waiver for %s: %w", failed, err)
+	if row, err := arb.GetJSON(ctx, table, failed, &waived); err != nil || row.Rev == 0 {
+		return false, err
 	}
 	for n, epoch := range epochs {
 		if waived[n] != epoch {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/clock"
+	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/registry"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
@@ -52,13 +53,8 @@ type heard struct {
 
 // Run probes until ctx ends.
 func (p *Prober) Run(ctx context.Context) {
-	for {
-		select {
-		case <-time.After(clock.UntilTick(ProbeEvery)):
-			p.round(ctx, false)
-		case <-ctx.Done():
-			return
-		}
+	for delay.Wait(ctx, clock.UntilTick(ProbeEvery)) {
+		p.round(ctx, false)
 	}
 }
 

@@ -3,7 +3,6 @@ package witness
 import (
 	"context"
 	"encoding/json"
-	"fmt"
 
 	"github.com/lockstep-tx/lockstep/region/arbiter"
 )
@@ -37,12 +36,8 @@ func NoteStart(ctx context.Context, a *arbiter.Arbiter, region string, failed *M
 
 // LastMismatch returns nil if the region's last start has accepted its stores.
 func LastMismatch(ctx context.Context, a *arbiter.Arbiter, region string) (found *Mismatch, _ error) {
-	row, err := a.Get(ctx, mismatchTable, region)
-	if err != nil || row.Rev == 0 {
+	if _, err := a.GetJSON(ctx, mismatchTable, region, &found); err != nil {
 		return nil, err
-	}
-	if err := json.Unmarshal(row.Value, &found); err != nil {
-		return nil, fmt.Errorf("the arbiter's row %s/%s: %w", mismatchTable, region, err)
 	}
 	return found, nil
 }

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"bytes"
 	"errors"
 
 	"github.com/lockstep-tx/lockstep/participants/branch"
@@ -53,7 +54,7 @@ var Branch = replicated.Branch[Account, Change]{
 	Cancel: func(a *Account, c Change) { a.Pending -= c.writes() },
 	Confirm: func(a *Account, c Change) {
 		a.Pending, a.Writes = a.Pending-c.writes(), a.Writes+c.writes()
-		if w := c.Write; w != nil && (w.Version > a.Version || w.Version == a.Version && encode(w) > encode(a.Record)) {
+		if w := c.Write; w != nil && (w.Version > a.Version || w.Version == a.Version && bytes.Compare(Encode(w), Encode(a.Record)) > 0) {
 			a.Record = *w
 		}
 		for name, n := range c.Add {

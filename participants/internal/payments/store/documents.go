@@ -112,7 +112,7 @@ func Update[T any](ctx context.Context, s Editor, id string, edit func(*T) error
 	})
 }
 
-// Encode marshals a document. Their only floats come from JSON, so it cannot fail.
+// Encode marshals a document or one of this package's types. Their only floats come from JSON, so it cannot fail.
 func Encode(v any) []byte {
 	raw, err := json.Marshal(v)
 	if err != nil {

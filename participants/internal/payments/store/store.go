@@ -237,7 +237,7 @@ func (s *Store) execute(ctx context.Context, tx client.Tx) error {
 func (s *Store) branches(changes []Change) (all []client.Branch) {
 	url := "lockstep://" + s.name + "/" + branchName
 	for i, c := range changes {
-		b := client.Branch{ID: strconv.Itoa(i + 1), Account: c.Account, Payload: []byte(encode(c)), Try: url + "/try", Confirm: url + "/confirm", Cancel: url + "/cancel"}
+		b := client.Branch{ID: strconv.Itoa(i + 1), Account: c.Account, Payload: Encode(c), Try: url + "/try", Confirm: url + "/confirm", Cancel: url + "/cancel"}
 		if i > 0 && c.Write != nil { // Writers that lock in order do not abort each other.
 			b.After = []string{strconv.Itoa(i)}
 		}
@@ -255,13 +255,4 @@ func (s *Store) Size(changes ...Change) (n int) {
 		n += len(b.ID) + len(b.Account) + len(b.Payload) + len(b.Try) + len(b.Confirm) + len(b.Cancel)
 	}
 	return n
-}
-
-// encode marshals this package's types, which contain only strings, integers and booleans.
-func encode(v any) string {
-	raw, err := json.Marshal(v)
-	if err != nil {
-		panic(err)
-	}
-	return string(raw)
 }

@@ -59,7 +59,7 @@ func (s *Store) writeRows(ctx context.Context, tx *sql.Tx, accounts []replicated
 
 func rowOf(id string, a Account) []any {
 	kind, _, _ := Split(id)
-	return []any{id, encode(a), kind, a.DueMS, a.CreatedMS, a.UpdatedMS}
+	return []any{id, string(Encode(a)), kind, a.DueMS, a.CreatedMS, a.UpdatedMS}
 }
 
 // readColumns implements replicated.Table.Columns. It includes the document's rows of gateway_booked.

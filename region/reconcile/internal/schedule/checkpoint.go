@@ -115,12 +115,7 @@ func LoadNamedCheckpoint(ctx context.Context, a *arbiter.Arbiter, name string) (
 }
 
 func read(ctx context.Context, a *arbiter.Arbiter, key string, into any) (rev int64, err error) {
-	row, err := a.Get(ctx, watchTable, key)
-	if err == nil && row.Rev != 0 {
-		if err = json.Unmarshal(row.Value, into); err != nil {
-			err = fmt.Errorf("the checkpoint of drift (%s): %w", key, err)
-		}
-	}
+	row, err := a.GetJSON(ctx, watchTable, key, into)
 	return row.Rev, err
 }
 
