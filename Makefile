@@ -166,11 +166,11 @@ race-with-servers: test-programs
 	@$(RACETEST) $(call keep,race) -tags servers -short -skip '^($(NORACE))$$|$(LONG)' $(QUICK_RACE)
 	@$(GOTEST) $(call keep,plain) $(QUICK) -run '^($(NORACE))$$' $(NORACE_PACKAGES)
 
-# coordinator/e2e runs in two halves, because on slow cores the whole package outlasts the limit that detects a hang.
+# coordinator/e2e runs in two halves of similar length, because on slow cores the whole package outlasts the limit that detects a hang.
 with-servers-full: test-programs dtm-server
 	@$(RACETEST) -tags servers $(RACE)
-	@$(GOTEST) $(call keep,plain) -tags servers -skip '$(LONG)' ./coordinator/e2e
-	@$(GOTEST) $(call keep,plain) -tags servers -run '$(LONG)' ./coordinator/e2e
+	@$(GOTEST) $(call keep,plain) -tags servers -run '^TestA' ./coordinator/e2e
+	@$(GOTEST) $(call keep,plain) -tags servers -skip '^TestA' ./coordinator/e2e
 	@$(GOTEST) $(call keep,plain) -tags servers $(call except,./coordinator/e2e $(NAMESAKES),-tags servers)
 	@$(GOTEST) -tags servers $(NAMESAKES)
 
