@@ -79,6 +79,18 @@ func TestAnUnavailableRegionIsNamedAndNothingStarts(t *testing.T) {
 	}
 }
 
+func TestARepeatNamesTheUnavailableHomeIfTheModeCannotBeRead(t *testing.T) {
+	f := newFixture(t)
+	f.want(pay, order("1", "ann", 100), 200, "", key1)
+	f.edit = func(v *client.AccountValue) { v.Region, v.Value, v.Error = "west", nil, "connection refused" }
+	f.want(pay, order("1", "ann", 100), 200, "", key1)
+
+	_, err := f.service.db.ExecContext(t.Context(), "ALTER TABLE lockstep_definition RENAME TO unreadable")
+	must(t, err)
+	f.want(pay, order("1", "ann", 100), 503, "region west is the home of", key1)
+	f.want(get("1"), "", 503, "region west is the home of")
+}
+
 // Two regions accept conflicting requests, as after a failover. Their commits then reach replicas in random orders.
 func TestReplicasConvergeAndASecondChargeIsRefunded(t *testing.T) {
 	east, west := newFixture(t), newFixture(t)

@@ -3,6 +3,7 @@ package balance
 import (
 	"cmp"
 	"context"
+	"errors"
 
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/core"
 	"github.com/lockstep-tx/lockstep/participants/payment"
@@ -66,16 +67,16 @@ func (p *pass) readOrder(ctx context.Context, id string) (core.Snapshot, error) 
 	return order, p.service.awaitConfirm(ctx, order)
 }
 
-// requireCurrent refuses a replica's order under --survive region, because this region may be deposed.
+// requireCurrent refuses a replica's order under --survive region, because this region may be deposed. It also
+// refuses if the mode cannot be read, as when the unavailable home has used up the request's time.
 func (s *Service) requireCurrent(ctx context.Context, order core.Snapshot) error {
 	if order.Stale == nil {
 		return nil
 	}
-	mayBeDeposed, err := s.survivesRegion(ctx)
-	if mayBeDeposed {
-		return order.Stale
+	if mayBeDeposed, err := s.survivesRegion(ctx); mayBeDeposed || err != nil {
+		return errors.Join(order.Stale, err)
 	}
-	return err
+	return nil
 }
 
 // CancelOrder implements payment.Backend.
