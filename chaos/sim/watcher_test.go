@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -107,7 +108,8 @@ func (c *watcher) observe() {
 		c.publish()
 	}
 	var reports []survival.Report
-	for _, o := range d.watchers {
+	byAge := func(a, b *watcher) int { return cmp.Compare(a.reportedAt, b.reportedAt) }
+	for _, o := range slices.SortedStableFunc(slices.Values(d.watchers), byAge) {
 		if now-o.reportedAt < reportLease {
 			reports = append(reports, o.report)
 		}

@@ -72,7 +72,7 @@ func reportKey(member string) string {
 	return tablePrefix + survival.Table + "/" + survival.ReportPrefix + member
 }
 
-// Reports returns every coordinator's report. It first stores own, unless that is nil, and deletes those of the members in gone.
+// Reports returns every coordinator's report, from oldest to newest. It first stores own, unless that is nil, and deletes those of the members in gone.
 func (a *Arbiter) Reports(ctx context.Context, own *survival.Report, gone ...string) ([]survival.Report, error) {
 	var ops []clientv3.Op
 	if own != nil {
@@ -81,7 +81,8 @@ func (a *Arbiter) Reports(ctx context.Context, own *survival.Report, gone ...str
 	for _, member := range gone[:min(len(gone), MaxChanges)] {
 		ops = append(ops, clientv3.OpDelete(reportKey(member)))
 	}
-	response, err := a.cli.Txn(ctx).Then(append(ops, clientv3.OpGet(reportKey(""), clientv3.WithPrefix()))...).Commit()
+	read := clientv3.OpGet(reportKey(""), clientv3.WithPrefix(), clientv3.WithSort(clientv3.SortByModRevision, clientv3.SortAscend))
+	response, err := a.cli.Txn(ctx).Then(append(ops, read)...).Commit()
 	if err != nil {
 		return nil, fmt.Errorf("exchange the coordinators' reports: %w", err)
 	}

@@ -149,7 +149,7 @@ type beat struct {
 // Age returns how long a member's report has not changed.
 func (d *Detector) Age(member string) time.Duration { return d.beats[member].age }
 
-// Observe takes a linearizable reading of all reports, and the time since the previous one. self is the observer's region.
+// Observe takes a linearizable reading of all reports, oldest first, and the time since the previous one. self is the observer's region.
 func (d *Detector) Observe(self string, regions []string, reports []Report, elapsed time.Duration) []Health {
 	if elapsed > longestGap {
 		*d, elapsed = Detector{}, 0
@@ -194,7 +194,7 @@ func (d *Detector) gather(region string, reports []Report, elapsed time.Duration
 		if r.Region != region {
 			continue
 		}
-		if age <= h.Silent {
+		if age <= h.Silent { // Ages are equal after the timers have restarted, and the later report is then the newer.
 			h.Silent, h.Restarting = age, r.Stopping
 		}
 		if age < SilentFor && !r.Stopping {
