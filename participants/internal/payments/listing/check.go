@@ -11,7 +11,6 @@ import (
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
 	"github.com/lockstep-tx/lockstep/participants/internal/jobs"
-	"github.com/lockstep-tx/lockstep/region/delay"
 )
 
 // This file adds the rows that are missing, because an older release wrote their accounts or SQL has changed them.
@@ -160,7 +159,12 @@ func (x *Index) walk(ctx context.Context) (filled bool, _ error) {
 	}
 	x.caughtUp.Store(false)
 	jobs.Progress(ctx)
-	return false, delay.Sleep(ctx, x.restAfter(time.Since(began)))
+	select {
+	case <-time.After(x.restAfter(time.Since(began))):
+		return false, nil
+	case <-ctx.Done():
+		return false, context.Cause(ctx)
+	}
 }
 
 // restAfter returns the pause after a page of the backfill. It is longer if items were written since the previous page.
