@@ -20,6 +20,8 @@ func TestStatusSaysWhyAProcessGivesNoAnswer(t *testing.T) {
 	t.Parallel()
 	d := newDeployment(t)
 	east, wallet := d.coord["east"], d.purse["east"].cmd.Process
+	// Status opens the connection on which the wallet can answer afterwards.
+	d.awaitOutput("region status", true, "east: coordinator "+east.addr.Admin+" up, etcd up, journal up, kafka up, participant wallet up")
 	restore := withoutDescriptors(t, wallet.Pid)
 	d.awaitOutput("region status", true, "wallet in east is failing: its process has run out of file descriptors")
 	restore()

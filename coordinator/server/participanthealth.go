@@ -49,7 +49,6 @@ func (s *Server) participantComponent(ctx context.Context, part *registry.Partic
 }
 
 // stalledParticipants asks those whose calls or probes keep failing what their databases wait for.
-// It uses open connections, because a process without file descriptors accepts no new one.
 func (s *Server) stalledParticipants(ctx context.Context) map[string]health.Component {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
@@ -60,15 +59,9 @@ func (s *Server) stalledParticipants(ctx context.Context) map[string]health.Comp
 		if path.Kind != paths.Calls || path.Home != region || path.Problem(paths.Linger) == "" {
 			continue
 		}
-		part := s.regions.place.Registry().Table().Named(path.Participant)
-		if part == nil || part.Can == nil || !part.Can.Fenced || !registry.IsHTTP(part.Endpoints[region]) {
-			continue
-		}
 		all.Go(func() {
-			switch cause, err := paths.ReadStall(ctx, s.regions.http, part.Endpoints[region]); {
-			case err != nil: // Its probe reports a participant that does not answer.
-				s.log.Debug("could not ask a participant what its database waits for", "participant", part.Name, "err", err)
-			case cause != "":
+			part := s.regions.place.Registry().Table().Named(path.Participant)
+			if cause := s.readStall(ctx, part); cause != "" {
 				c := health.Observed(health.Participant, region, part.Name, errors.New(cause))
 				c.Degraded = true
 				c.FailingMillis = path.FailingMillis
@@ -80,6 +73,19 @@ func (s *Server) stalledParticipants(ctx context.Context) map[string]health.Comp
 	}
 	all.Wait()
 	return stalled
+}
+
+// readStall returns "" unless the participant names a cause.
+// It uses open connections, because a process without file descriptors accepts no new one.
+func (s *Server) readStall(ctx context.Context, part *registry.Participant) string {
+	if part == nil || part.Can == nil || !part.Can.Fenced || !registry.IsHTTP(part.Endpoints[s.cfg.Region]) {
+		return ""
+	}
+	cause, err := paths.ReadStall(ctx, s.regions.http, part.Endpoints[s.cfg.Region])
+	if err != nil { // Its probe reports a participant that does not answer.
+		s.log.Debug("could not ask a participant what its database waits for", "participant", part.Name, "err", err)
+	}
+	return cause
 }
 
 // explainStalls never changes whether a component needs a failover.

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -33,18 +34,22 @@ func (s *Server) explainSilence(ctx context.Context, components []health.Compone
 	all.Wait()
 }
 
-// explainSilentParticipant tells the process from its database, with a request that reads no store.
 func (s *Server) explainSilentParticipant(ctx context.Context, c *health.Component) {
-	part := s.regions.place.Registry().Table().Named(c.Name)
-	if part == nil || !registry.IsHTTP(part.Endpoints[c.Region]) {
-		return
+	if part := s.regions.place.Registry().Table().Named(c.Name); part != nil && registry.IsHTTP(part.Endpoints[c.Region]) {
+		c.Cause = s.causeOfSilence(ctx, part)
 	}
-	endpoint := part.Endpoints[c.Region]
-	if _, err := place.Probe(ctx, s.regions.fresh, endpoint); err != nil {
-		c.Cause = "its process at " + text.Host(endpoint) + " gives no answer: it is frozen, overloaded, cut off or out of file descriptors"
-	} else {
-		c.Cause = "its process runs, but gets no answer from its database: that is frozen, overloaded or cut off"
+}
+
+// causeOfSilence tells the process from its database, with a request that reads no store.
+// It repeats the question of stalledParticipants, because the first probe may have occupied the only open connection.
+func (s *Server) causeOfSilence(ctx context.Context, part *registry.Participant) string {
+	stall := make(chan string, 1)
+	go func() { stall <- s.readStall(ctx, part) }()
+	endpoint := part.Endpoints[s.cfg.Region]
+	if _, err := place.Probe(ctx, s.regions.fresh, endpoint); err == nil {
+		return "its process runs, but gets no answer from its database: that is frozen, overloaded or cut off"
 	}
+	return cmp.Or(<-stall, "its process at "+text.Host(endpoint)+" gives no answer: it is frozen, overloaded, cut off or out of file descriptors")
 }
 
 // explainSilentMember checks the peer port, because a member serves no client until the others have accepted it.
