@@ -2,11 +2,9 @@ package serve
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
-	"net/http"
 	"slices"
 	"strconv"
 	"time"
@@ -177,18 +175,6 @@ func (s *Served) forgotten(ctx context.Context, q messages.DecidedQuestion) (out
 	return out, nil
 }
 
-func (s *Served) mountForgotten(mux *http.ServeMux) {
-	mux.HandleFunc("POST /v1/drift/forgotten", func(w http.ResponseWriter, r *http.Request) {
-		var q messages.DecidedQuestion
-		if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, 1<<20)).Decode(&q); err != nil || len(q.Slots) > slot.Count {
-			http.Error(w, fmt.Sprintf("body: %d slots (%v)", len(q.Slots), err), http.StatusBadRequest)
-			return
-		}
-		out, err := s.forgotten(r.Context(), q)
-		WriteAnswer(w, out, err)
-	})
-}
-
 // eachMax is of how many transactions of a slot the records are read one by one: the slot is read whole where there are more.
 const eachMax = 20
 
@@ -208,18 +194,6 @@ func (s *Served) lost(ctx context.Context, of messages.ChainEnds) (out messages.
 		}
 	}
 	return out, nil
-}
-
-func (s *Served) mountLost(mux *http.ServeMux) {
-	mux.HandleFunc("POST /v1/drift/lost", func(w http.ResponseWriter, r *http.Request) {
-		var of messages.ChainEnds
-		if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, 1<<20)).Decode(&of); err != nil || len(of) > slot.Count {
-			http.Error(w, fmt.Sprintf("body: %d events (%v)", len(of), err), http.StatusBadRequest)
-			return
-		}
-		out, err := s.lostOnPrimary(r.Context(), of)
-		WriteAnswer(w, out, err)
-	})
 }
 
 // lostOnPrimary is lost, but fails on a standby. The finding for a lost event needs manual review,

@@ -2,10 +2,8 @@ package serve
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"maps"
-	"net/http"
 	"slices"
 	"time"
 
@@ -121,28 +119,4 @@ func (s *Served) publish(ctx context.Context, u messages.Unsent) (int, error) {
 	}
 	slices.Sort(again)
 	return s.Topic.PublishAgain(ctx, u.Slot, again)
-}
-
-func (s *Served) mountOutbox(mux *http.ServeMux) {
-	mux.HandleFunc("GET /v1/drift/outbox", func(w http.ResponseWriter, r *http.Request) {
-		from, to, err := window(r)
-		if err != nil {
-			http.Error(w, err.Error(), http.StatusBadRequest)
-			return
-		}
-		out, err := s.outbox(r.Context(), from, to)
-		WriteAnswer(w, out, err)
-	})
-	mux.HandleFunc("POST /v1/drift/publish", func(w http.ResponseWriter, r *http.Request) {
-		var u messages.Unsent
-		if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, 1<<20)).Decode(&u); err != nil {
-			http.Error(w, "body: "+err.Error(), http.StatusBadRequest)
-			return
-		}
-		n, err := s.publish(r.Context(), u)
-		if s.Audited != nil {
-			s.Audited(r.Context(), "drift publish", err, "slot", u.Slot, "events", n)
-		}
-		WriteAnswer(w, map[string]int{"published": n}, err)
-	})
 }

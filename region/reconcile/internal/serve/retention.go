@@ -2,9 +2,7 @@ package serve
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
-	"net/http"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/messages"
@@ -27,18 +25,6 @@ func (s *Served) since(ctx context.Context, q *messages.SinceQuestion) (out mess
 	}
 	awaiting, err := s.awaitingFrom(ctx, messages.WholeMargin)
 	return messages.SinceAnswer{Heads: &got.Heads, More: got.More, Late: messages.Joined(late, lateNear.Milliseconds()), Whole: s.wholeFrom(), Awaiting: awaiting}, err
-}
-
-func (s *Served) mountSince(mux *http.ServeMux) {
-	mux.HandleFunc("POST /v1/drift/since", func(w http.ResponseWriter, r *http.Request) {
-		var q messages.SinceQuestion
-		if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, 1<<20)).Decode(&q); err != nil {
-			http.Error(w, "body: "+err.Error(), http.StatusBadRequest)
-			return
-		}
-		out, err := s.since(r.Context(), &q)
-		WriteAnswer(w, out, err)
-	})
 }
 
 // WholeFrom is from when on finished transactions have their bodies here; 0: all have.

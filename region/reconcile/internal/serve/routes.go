@@ -47,53 +47,80 @@ type Served struct {
 // finishedMax bounds one answer.
 const finishedMax = 5000
 
-// Mount adds the handlers: GET /v1/drift/sums, /prints, /row, /heads, /finished, /outbox, /checksums, /reach, and POST /v1/drift/known, /branches,
-// /restore, /publish, /lost, /since, /forgotten. Who may ask is the caller's business.
+// Mount adds the routes below /v1/drift. The caller decides who may use them.
 func (s *Served) Mount(mux *http.ServeMux) {
-	s.mountOutbox(mux)
-	s.mountLost(mux)
-	s.mountSince(mux)
-	s.mountForgotten(mux)
-	s.mountNarrowing(mux)
-	mux.HandleFunc("GET /v1/drift/sums", func(w http.ResponseWriter, r *http.Request) {
-		from, to, err := window(r)
+	s.mountWindows(mux)
+	s.mountLookups(mux)
+	handleBody(mux, "/v1/drift/publish", questionBytes, func(r *http.Request, u messages.Unsent) (any, error) {
+		n, err := s.publish(r.Context(), u)
+		if s.Audited != nil {
+			s.Audited(r.Context(), "drift publish", err, "slot", u.Slot, "events", n)
+		}
+		return map[string]int{"published": n}, err
+	})
+	mux.HandleFunc("POST /v1/drift/restore", s.restore)
+}
+
+// mountWindows adds the questions about a span of time.
+func (s *Served) mountWindows(mux *http.ServeMux) {
+	handleWindow(mux, "/v1/drift/outbox", func(r *http.Request, from, to int64) (any, error) { return s.outbox(r.Context(), from, to) })
+	handleWindow(mux, "/v1/drift/sums", func(r *http.Request, from, to int64) (any, error) {
+		if err := s.has(r.Context(), from); err != nil {
+			return nil, err
+		}
+		sums, err := s.Journal.Sums(r.Context(), from, to)
 		if err != nil {
-			http.Error(w, err.Error(), http.StatusBadRequest)
-			return
+			return nil, err
 		}
-		var sums *[slot.Count]journal.Sum
-		if err = s.has(r.Context(), from); err == nil {
-			sums, err = s.Journal.Sums(r.Context(), from, to)
-		}
-		if err != nil {
-			http.Error(w, err.Error(), http.StatusServiceUnavailable)
-			return
-		}
-		out := make([]byte, 0, slot.Count*journal.SumBytes)
+		out := make(binaryAnswer, 0, slot.Count*journal.SumBytes)
 		for _, sum := range sums {
 			out = append(out, sum.Bytes()...)
 		}
-		w.Header().Set("Content-Type", "application/octet-stream")
-		_, _ = w.Write(out) // the caller has left, then
+		return out, nil
 	})
-	mux.HandleFunc("GET /v1/drift/prints", func(w http.ResponseWriter, r *http.Request) {
-		from, to, err := window(r)
-		n, err2 := strconv.Atoi(r.URL.Query().Get("slot"))
-		if err := errors.Join(err, err2); err != nil || n < 0 || n >= slot.Count {
-			http.Error(w, fmt.Sprintf("from, to and slot are numbers (%v)", err), http.StatusBadRequest)
-			return
+	handleWindow(mux, "/v1/drift/checksums", func(r *http.Request, from, to int64) (any, error) {
+		if err := s.has(r.Context(), from); err != nil {
+			return nil, err
 		}
-		var prints []journal.Printed
-		if err = s.has(r.Context(), from); err == nil {
-			prints, err = s.Journal.Prints(r.Context(), n, from, to)
+		return s.Journal.Checksums(r.Context(), from, to)
+	})
+	handleWindow(mux, "/v1/drift/prints", func(r *http.Request, from, to int64) (any, error) {
+		n, err := strconv.Atoi(r.URL.Query().Get("slot"))
+		if err != nil || n < 0 || n >= slot.Count {
+			return nil, badQuestion{fmt.Errorf("slot must be a number from 0 to %d", slot.Count-1)}
 		}
+		if err := s.has(r.Context(), from); err != nil {
+			return nil, err
+		}
+		prints, err := s.Journal.Prints(r.Context(), n, from, to)
 		out := map[string]string{}
 		for _, p := range prints {
 			out[string(p.Gid)] = hex.EncodeToString(p.Print[:])
 		}
-		WriteAnswer(w, out, err)
+		return out, err
 	})
-	mux.HandleFunc("GET /v1/drift/row", func(w http.ResponseWriter, r *http.Request) {
+	handleWindow(mux, "/v1/drift/reach", func(r *http.Request, from, to int64) (any, error) {
+		transactions, err := strconv.Atoi(r.URL.Query().Get("transactions"))
+		if err != nil || transactions < 1 {
+			return nil, badQuestion{errors.New("transactions must be a positive number")}
+		}
+		return s.Journal.Reach(r.Context(), from, to, transactions)
+	})
+	handleWindow(mux, "/v1/drift/finished", func(r *http.Request, from, to int64) (any, error) {
+		out, err := s.finished(r.Context(), from, to)
+		if r.URL.Query().Get("list") == "false" {
+			out.List = nil
+		}
+		if err == nil && r.URL.Query().Has("settled") {
+			out.Settled, err = s.Journal.Overruled(r.Context())
+		}
+		return out, err
+	})
+}
+
+// mountLookups adds the questions about single transactions, slots and events.
+func (s *Served) mountLookups(mux *http.ServeMux) {
+	handle(mux, "GET /v1/drift/row", func(r *http.Request) (any, error) {
 		row, err := s.Journal.Row(r.Context(), txn.Gid(r.URL.Query().Get("gid")))
 		out := messages.RowAnswer{Row: row}
 		if err == nil && row != nil {
@@ -106,44 +133,27 @@ func (s *Served) Mount(mux *http.ServeMux) {
 				out.Settlement = &settled
 			}
 		}
-		WriteAnswer(w, out, err)
+		return out, err
 	})
-	mux.HandleFunc("GET /v1/drift/heads", func(w http.ResponseWriter, r *http.Request) {
-		out, err := s.heads(r.Context())
-		if err != nil {
-			http.Error(w, err.Error(), http.StatusServiceUnavailable)
-			return
-		}
-		w.Header().Set("Content-Type", "application/octet-stream")
-		_, _ = w.Write(messages.EncodeHeads(out)) // the caller has left, then
+	handle(mux, "GET /v1/drift/heads", func(r *http.Request) (any, error) {
+		heads, err := s.heads(r.Context())
+		return binaryAnswer(messages.EncodeHeads(heads)), err
 	})
-	mux.HandleFunc("GET /v1/drift/finished", func(w http.ResponseWriter, r *http.Request) {
-		from, to, err := window(r)
-		if err != nil {
-			http.Error(w, err.Error(), http.StatusBadRequest)
-			return
+	handleBody(mux, "/v1/drift/since", questionBytes, func(r *http.Request, q messages.SinceQuestion) (any, error) { return s.since(r.Context(), &q) })
+	handleBody(mux, "/v1/drift/lost", questionBytes, func(r *http.Request, of messages.ChainEnds) (any, error) {
+		if len(of) > slot.Count {
+			return nil, badQuestion{fmt.Errorf("body: %d events; the limit is %d", len(of), slot.Count)}
 		}
-		out, err := s.finished(r.Context(), from, to)
-		if r.URL.Query().Get("list") == "false" {
-			out.List = nil
-		}
-		if err == nil && r.URL.Query().Has("settled") {
-			out.Settled, err = s.Journal.Overruled(r.Context())
-		}
-		WriteAnswer(w, out, err)
+		return s.lostOnPrimary(r.Context(), of)
 	})
-	ofGids := func(path string, f func(r *http.Request, gids []string) (any, error)) {
-		mux.HandleFunc("POST "+path, func(w http.ResponseWriter, r *http.Request) {
-			var gids []string
-			if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, 8<<20)).Decode(&gids); err != nil {
-				http.Error(w, "body: "+err.Error(), http.StatusBadRequest)
-				return
-			}
-			out, err := f(r, gids)
-			WriteAnswer(w, out, err)
-		})
-	}
-	ofGids("/v1/drift/known", func(r *http.Request, gids []string) (any, error) {
+	handleBody(mux, "/v1/drift/forgotten", questionBytes, func(r *http.Request, q messages.DecidedQuestion) (any, error) {
+		if len(q.Slots) > slot.Count {
+			return nil, badQuestion{fmt.Errorf("body: %d slots; the limit is %d", len(q.Slots), slot.Count)}
+		}
+		return s.forgotten(r.Context(), q)
+	})
+	handleBody(mux, "/v1/drift/branches", gidsBytes, func(r *http.Request, gids []string) (any, error) { return s.branches(r.Context(), gids) })
+	handleBody(mux, "/v1/drift/known", gidsBytes, func(r *http.Request, gids []string) (any, error) {
 		if err := s.keeps(r.URL.Query().Get("since")); err != nil {
 			return nil, err
 		}
@@ -152,8 +162,6 @@ func (s *Served) Mount(mux *http.ServeMux) {
 		}
 		return s.known(r.Context(), gids)
 	})
-	ofGids("/v1/drift/branches", func(r *http.Request, gids []string) (any, error) { return s.branches(r.Context(), gids) })
-	mux.HandleFunc("POST /v1/drift/restore", s.restore)
 }
 
 // restoreBytes bounds the rows that are put back at once.
@@ -189,21 +197,6 @@ func (s *Served) restore(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	WriteAnswer(w, map[string]bool{"restored": err == nil}, err)
-}
-
-func window(r *http.Request) (from, to int64, err error) {
-	from, err = strconv.ParseInt(r.URL.Query().Get("from"), 10, 64)
-	to, err2 := strconv.ParseInt(r.URL.Query().Get("to"), 10, 64)
-	return from, to, errors.Join(err, err2)
-}
-
-func WriteAnswer(w http.ResponseWriter, v any, err error) {
-	if err != nil {
-		http.Error(w, err.Error(), http.StatusServiceUnavailable)
-		return
-	}
-	w.Header().Set("Content-Type", "application/json")
-	_ = json.NewEncoder(w).Encode(v) // the caller has left, then
 }
 
 // heads gives how far this journal has each other region's chains, and how far its own were published.
@@ -249,29 +242,4 @@ func (s *Served) finished(ctx context.Context, from, to int64) (out messages.Fin
 		out.Next = max(last, from+1)
 	}
 	return out, err
-}
-
-func (s *Served) mountNarrowing(mux *http.ServeMux) {
-	mux.HandleFunc("GET /v1/drift/checksums", func(w http.ResponseWriter, r *http.Request) {
-		from, to, err := window(r)
-		if err != nil {
-			http.Error(w, err.Error(), http.StatusBadRequest)
-			return
-		}
-		var sums map[int64]int64
-		if err = s.has(r.Context(), from); err == nil {
-			sums, err = s.Journal.Checksums(r.Context(), from, to)
-		}
-		WriteAnswer(w, sums, err)
-	})
-	mux.HandleFunc("GET /v1/drift/reach", func(w http.ResponseWriter, r *http.Request) {
-		from, to, err := window(r)
-		transactions, countErr := strconv.Atoi(r.URL.Query().Get("transactions"))
-		if errors.Join(err, countErr) != nil || transactions < 1 {
-			http.Error(w, "from and to must be Unix times in milliseconds, and transactions must be a positive number", http.StatusBadRequest)
-			return
-		}
-		from, err = s.Journal.Reach(r.Context(), from, to, transactions)
-		WriteAnswer(w, from, err)
-	})
 }
