@@ -5,6 +5,7 @@ package e2e
 import (
 	"bytes"
 	"encoding/json"
+	"fmt"
 )
 
 // manualSteps deposits 700 and takes 200 back. It returns the adjustment's id.
@@ -42,5 +43,22 @@ func (d *channelDay) booksBalance(day string) {
 		if entries := d.operate(region, "GET", "/reports/"+day+"/entries?format=csv", nil); !bytes.Contains(entries, []byte("settlement.completed")) {
 			d.t.Errorf("%s lists no payout: %s", region, entries)
 		}
+	}
+}
+
+// listed requires that a region lists every paid order, and the entries of each payout.
+func (d *channelDay) listed(region string, cycle m) {
+	d.t.Helper()
+	var fromChannels int
+	for _, method := range channelMethods {
+		var page struct{ Payments []struct{} }
+		noError(d.t, json.Unmarshal(d.operate(region, "GET", "/payments?limit=1000&state=paid&method="+method, nil), &page))
+		fromChannels += len(page.Payments)
+	}
+	if fromChannels != d.paid {
+		d.t.Errorf("%s lists %d paid channel payments, want %d", region, fromChannels, d.paid)
+	}
+	for _, c := range d.merchants {
+		wantExplained(d.t, string(d.operate(region, "GET", fmt.Sprintf("/merchants/%s/settlements/%s/entries", c.id, cycle["cycle"]), nil)), d.net[c.id])
 	}
 }

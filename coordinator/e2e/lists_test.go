@@ -46,23 +46,6 @@ func (p *paymentRegions) wantListed(region string, amount int64) {
 	wantExplained(p.t, p.api[region].answers("GET", fmt.Sprintf("/merchants/%s/settlements/%s/entries", p.merchant, today()["cycle"]), "", `"entries"`), amount)
 }
 
-// listed requires that a region lists every paid order, and the entries of each payout.
-func (d *channelDay) listed(region string, cycle m) {
-	d.t.Helper()
-	var fromChannels int
-	for _, method := range channelMethods {
-		var page struct{ Payments []struct{} }
-		noError(d.t, json.Unmarshal(d.operate(region, "GET", "/payments?limit=1000&state=paid&method="+method, nil), &page))
-		fromChannels += len(page.Payments)
-	}
-	if fromChannels != d.paid {
-		d.t.Errorf("%s lists %d paid channel payments, want %d", region, fromChannels, d.paid)
-	}
-	for _, c := range d.merchants {
-		wantExplained(d.t, string(d.operate(region, "GET", fmt.Sprintf("/merchants/%s/settlements/%s/entries", c.id, cycle["cycle"]), nil)), d.net[c.id])
-	}
-}
-
 func TestListsMergeSeveralDatabases(t *testing.T) {
 	t.Parallel()
 	second := func() []string { return []string{"--db", "sqlite:" + t.TempDir()} }
