@@ -2,7 +2,6 @@ package server
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
@@ -14,6 +13,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/access"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/backup"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/witness"
 	"github.com/lockstep-tx/lockstep/coordinator/store/etcdstore"
@@ -180,8 +180,8 @@ func (o otherWitnesses) Coordinators(ctx context.Context, probe string) map[stri
 	var all sync.WaitGroup
 	for _, base := range s.regions.addresses()[s.cfg.Region].Admin {
 		all.Go(func() {
-			serving, err := s.askServing(ctx, base+witness.Path+"?probe="+url.QueryEscape(probe))
-			if err != nil {
+			var serving witness.Serving
+			if err := adminclient.Get(ctx, s.regions.admin, base+witness.Path+"?probe="+url.QueryEscape(probe), adminclient.MaxBytes, &serving); err != nil {
 				s.log.Debug("no coordinator serves at an address of this region", "address", base, "err", err)
 			} else if serving.Deployment == s.regions.identity.ID && serving.Region == s.cfg.Region {
 				mu.Lock()
@@ -192,20 +192,4 @@ func (o otherWitnesses) Coordinators(ctx context.Context, probe string) map[stri
 	}
 	all.Wait()
 	return found
-}
-
-func (s *Server) askServing(ctx context.Context, address string) (serving witness.Serving, err error) {
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, address, nil)
-	if err != nil {
-		return serving, err
-	}
-	response, err := s.regions.admin.Do(request)
-	if err != nil {
-		return serving, err
-	}
-	defer func() { err = errors.Join(err, response.Body.Close()) }()
-	if response.StatusCode != http.StatusOK {
-		return serving, errors.New(response.Status)
-	}
-	return serving, json.NewDecoder(response.Body).Decode(&serving)
 }

@@ -110,6 +110,12 @@ func (c *Client) send(ctx context.Context, method, url string, body []byte) ([]b
 	return Send(ctx, c.http, c.token, method, url, body, c.maxBytes)
 }
 
+// Get decodes the answer to a GET. The client has the credentials.
+func Get(ctx context.Context, client *http.Client, url string, maxBytes int64, out any) error {
+	raw, err := Send(ctx, client, "", http.MethodGet, url, nil, maxBytes)
+	return Response{Body: raw, Err: err}.Decode(out)
+}
+
 // Send makes one request. A status other than 200 is a *StatusError.
 func Send(ctx context.Context, client *http.Client, token, method, url string, body []byte, maxBytes int64) (_ []byte, err error) {
 	req, err := http.NewRequestWithContext(ctx, method, url, bytes.NewReader(body))

@@ -2,7 +2,6 @@ package dev
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
@@ -54,10 +53,7 @@ func AwaitStatus(ctx context.Context, adminURL, what string, holds func(*control
 }
 
 func readStatus(ctx context.Context, adminURL string) (status control.Status, _ error) {
-	answer, err := adminclient.Send(ctx, http.DefaultClient, "", http.MethodGet, adminURL+controlhttp.Prefix+"status", nil, adminclient.MaxBytes)
-	if err == nil {
-		err = json.Unmarshal(answer, &status)
-	}
+	err := adminclient.Get(ctx, http.DefaultClient, adminURL+controlhttp.Prefix+"status", adminclient.MaxBytes, &status)
 	return status, err
 }
 

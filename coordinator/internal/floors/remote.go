@@ -2,14 +2,11 @@ package floors
 
 import (
 	"context"
-	"encoding/json"
-	"errors"
-	"fmt"
-	"io"
-	"net/http"
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
 )
 
 const (
@@ -96,8 +93,8 @@ func (s *Service) askHeldFloors(ctx context.Context) map[int]HeldFloor {
 		}
 		for _, address := range region.Admin {
 			requests.Go(func() {
-				held, err := s.getHeldFloors(ctx, address)
-				if err != nil {
+				var held map[int]HeldFloor
+				if err := adminclient.Get(ctx, s.Admin, strings.TrimSuffix(address, "/")+HeldPath, 1<<20, &held); err != nil {
 					s.Log.Warn("a coordinator did not report its floors, so barrier rows of its slots are kept", "region", name, "err", err)
 					return
 				}
@@ -114,21 +111,4 @@ func (s *Service) askHeldFloors(ctx context.Context) map[int]HeldFloor {
 	}
 	requests.Wait()
 	return reported
-}
-
-func (s *Service) getHeldFloors(ctx context.Context, address string) (held map[int]HeldFloor, err error) {
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, strings.TrimSuffix(address, "/")+HeldPath, nil)
-	if err != nil {
-		return nil, err
-	}
-	response, err := s.Admin.Do(request)
-	if err != nil {
-		return nil, err
-	}
-	defer func() { err = errors.Join(err, response.Body.Close()) }()
-	if response.StatusCode != http.StatusOK {
-		return nil, fmt.Errorf("%s: %s", request.URL.Host, response.Status)
-	}
-	err = json.NewDecoder(io.LimitReader(response.Body, 1<<20)).Decode(&held)
-	return held, err
 }

@@ -2,7 +2,6 @@ package storerecovery
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -129,10 +128,7 @@ func (r *recovery) awaitApplied(ctx context.Context, region string) error {
 		}
 		for _, address := range r.Witness.Regions()[region].Admin {
 			var applied map[int]map[int]uint64
-			raw, err := adminclient.Send(ctx, r.Witness.Admin, "", http.MethodGet, address+adminclient.AppliedPath, nil, answerBytesMax)
-			if err == nil {
-				err = json.Unmarshal(raw, &applied)
-			}
+			err := adminclient.Get(ctx, r.Witness.Admin, address+adminclient.AppliedPath, answerBytesMax, &applied)
 			if failures = errors.Join(failures, err); err != nil {
 				continue
 			}

@@ -2,10 +2,8 @@ package storerecovery
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"net/http"
 	"net/url"
 	"slices"
 	"strconv"
@@ -101,10 +99,7 @@ func (r *recovery) listRegion(ctx context.Context, all *listing, name string, or
 	answered := false
 	for _, address := range addresses {
 		var open Open
-		raw, err := adminclient.Send(ctx, r.Witness.Admin, "", http.MethodGet, address+OpenPath+"?"+query.Encode(), nil, answerBytesMax)
-		if err == nil {
-			err = json.Unmarshal(raw, &open)
-		}
+		err := adminclient.Get(ctx, r.Witness.Admin, address+OpenPath+"?"+query.Encode(), answerBytesMax, &open)
 		if failures = errors.Join(failures, err); err != nil {
 			continue
 		}

@@ -2,16 +2,14 @@ package takeover
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
-	"net/http"
 	"net/url"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
 	"github.com/lockstep-tx/lockstep/region/reconcile"
 	"github.com/lockstep-tx/lockstep/region/slot"
@@ -84,21 +82,6 @@ func (s *Service) finishedIn(ctx context.Context, addresses []string, gid txn.Gi
 func (s *Service) rowAt(ctx context.Context, address string, gid txn.Gid) (row reconcile.RowAnswer, err error) {
 	ctx, cancel := context.WithTimeout(ctx, rowTimeout)
 	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, address+"/v1/drift/row?gid="+url.QueryEscape(string(gid)), nil)
-	if err != nil {
-		return row, err
-	}
-	resp, err := s.Admin.Do(req)
-	if err != nil {
-		return row, err
-	}
-	defer func() { _ = resp.Body.Close() }()
-	raw, err := io.ReadAll(io.LimitReader(resp.Body, rowBytes))
-	switch {
-	case err != nil:
-		return row, err
-	case resp.StatusCode != http.StatusOK:
-		return row, fmt.Errorf("%s: %.200s", resp.Status, raw)
-	}
-	return row, json.Unmarshal(raw, &row)
+	err = adminclient.Get(ctx, s.Admin, address+"/v1/drift/row?gid="+url.QueryEscape(string(gid)), rowBytes, &row)
+	return row, err
 }

@@ -2,16 +2,14 @@ package takeover
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
-	"net/http"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
 	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
 	"github.com/lockstep-tx/lockstep/region/slot"
@@ -160,26 +158,10 @@ func (s *Service) askOne(ctx context.Context, q *inquiry, from source, p *progre
 }
 
 func (s *Service) getHolds(ctx context.Context, address, origin string) (*holdsAnswer, error) {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, address+"/v1/region/holds?origin="+origin, nil)
-	if err != nil {
-		return nil, err
-	}
 	client := *s.Admin
 	client.Timeout = 0 // ctx has the limit.
-	resp, err := client.Do(req)
-	if err != nil {
-		return nil, err
-	}
-	defer func() { _ = resp.Body.Close() }()
-	raw, err := io.ReadAll(io.LimitReader(resp.Body, holdsBytes))
-	switch {
-	case err != nil:
-		return nil, err
-	case resp.StatusCode != http.StatusOK:
-		return nil, fmt.Errorf("%s: %.200s", resp.Status, raw)
-	}
 	var a holdsAnswer
-	return &a, json.Unmarshal(raw, &a)
+	return &a, adminclient.Get(ctx, &client, address+"/v1/region/holds?origin="+origin, holdsBytes, &a)
 }
 
 // noteAnswer adds an answer to q. The caller holds q.mu.
