@@ -170,6 +170,9 @@ func (r *Scanner) differ(ctx context.Context, rep *Report, heads map[string]map[
 				rep.open(again.Row.FinishedAt)
 				return nil, nil
 			}
+		case heads[region] == nil: // Without its heads, a lost record looks like a late one. A later scan tells them apart.
+			rep.open(other.Row.FinishedAt)
+			return nil, nil
 		case h.Seq < other.Row.Finish.Seq && !arrived():
 			return r.onItsWay(rep, region, origin, other.Row, h.Seq), nil
 		}

@@ -2,11 +2,13 @@ package compare
 
 import (
 	"fmt"
+	"net/http"
 	"slices"
 	"testing"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/drifttest"
+	"github.com/lockstep-tx/lockstep/region/reconcile/internal/findings"
 	"github.com/lockstep-tx/lockstep/region/reconcile/internal/serve"
 )
 
@@ -48,5 +50,27 @@ func TestARowThatOnlyOneRegionHasTrimmedIsNoDrift(t *testing.T) {
 	f, err := newScanner(p).differ(t.Context(), &Report{}, nil, "east", "west", string(p.Rows[0].Gid))
 	if err != nil || f != nil {
 		t.Fatalf("a row that was trimmed: %+v, %v", f, err)
+	}
+}
+
+func TestARegionWhoseHeadsAreUnknownIsNotReportedAsStalled(t *testing.T) {
+	p := drifttest.NewPair(t, 10, 0)
+	p.West.Behind("DELETE FROM lockstep_journal WHERE gid = ?", []byte(p.Rows[2].Gid))
+	scanner := newScanner(p)
+	scanner.StaleAfter = time.Second
+	healthy := p.West.Mux
+	p.West.Mux = http.NewServeMux() // The link heals just after the scan's first request.
+	p.West.Mux.Handle("/", healthy)
+	p.West.Mux.Handle("/v1/drift/heads", http.NotFoundHandler())
+	rep, err := scanner.Detect(t.Context(), drifttest.Base, drifttest.Base+time.Hour.Milliseconds())
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, isDeferred := rep.OldestInFlight(); len(rep.Findings) > 0 || len(rep.Skipped) == 0 || !isDeferred {
+		t.Errorf("without heads: findings %+v, skipped %q, deferred %t", rep.Findings, rep.Skipped, isDeferred)
+	}
+	p.West.Mux = healthy
+	if found := scanAll(p).Findings; len(found) != 1 || found[0].Class != findings.EventMissing {
+		t.Errorf("with heads: %+v", found)
 	}
 }
