@@ -87,20 +87,34 @@ func (w *world) look(ctx context.Context) error {
 			w.false[f.ID] = string(raw)
 			continue
 		}
-		w.found[s] = append(w.found[s], f)
-		if !s.Found.IsZero() || s.class.id == d21 && f.Class != "D21" { // what was open at the backup has names of its own
-			continue
-		}
-		s.Found, s.FoundAs, s.Finding = now, f.Class, f.ID
-		s.Unreachable = w.unreachable(s.Injected, now)
-		if s.class.person != (f.Repair == "") && s.class.id != d21 {
-			s.Wrong = fmt.Sprintf("the finding's repair is %q, a person is to decide: %v", f.Repair, s.class.person)
-		} else if len(f.Differences) == 0 {
-			s.Wrong = "the finding names no field with both values: " + f.Text
-		}
+		w.credit(s, f, now)
 	}
 	w.o.Say("look %d of %v: %d findings, %s", w.looks, now.Sub(began).Truncate(time.Millisecond), len(found), strings.TrimSpace(said))
 	return nil
+}
+
+// credit notes a finding of a seed, and checks the first one.
+func (w *world) credit(s *Seed, f finding, now time.Time) {
+	w.found[s] = append(w.found[s], f)
+	if !s.Found.IsZero() || s.class.id == d21 && f.Class != "D21" { // what was open at the backup has names of its own
+		return
+	}
+	s.Found, s.FoundAs, s.Finding = now, f.Class, f.ID
+	s.Unreachable = w.unreachable(s.Injected, now)
+	if s.class.person != (f.Repair == "") && s.class.id != d21 {
+		s.Wrong = fmt.Sprintf("the finding's repair is %q, a person is to decide: %v", f.Repair, s.class.person)
+	} else if len(f.Differences) == 0 {
+		s.Wrong = "the finding names no field with both values: " + f.Text
+	}
+}
+
+// creditRepairs notes the seeds that the servers' scanner has found first. Once they are repaired, no look can report them.
+func (w *world) creditRepairs(repaired []finding) {
+	for _, f := range repaired {
+		if s := w.match(&f); s != nil && s.Found.IsZero() {
+			w.credit(s, f, time.Now())
+		}
+	}
 }
 
 // match gives the seed that a finding is of. Of several that share a place, that which it is named after.
@@ -161,6 +175,7 @@ func (w *world) lags(f *finding) bool {
 	}
 	for gid, rows := range r.rows {
 		switch {
+		case f.Gid == "" && w.takenGids[gid]: // The sweep may have deleted its record.
 		case f.Gid == "" && rows[at] == nil && rows[1-at] != nil && rows[1-at].Slot == f.Slot && late(rows):
 			return true
 		case f.Gid == gid && late(rows):
@@ -203,7 +218,8 @@ func (w *world) repair(ctx context.Context) error {
 			s.Wrong = "it is a person's, and it is planned: " + f.Repair
 		}
 	}
-	_, said, err = w.drift(ctx, "apply")
+	repaired, said, err := w.drift(ctx, "apply")
+	w.creditRepairs(repaired)
 	if err != nil {
 		return w.unanswered(ctx, "apply", said, err)
 	}
