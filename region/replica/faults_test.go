@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net/http"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -206,8 +207,17 @@ func TestAReplacedHistoryStopsItsSlot(t *testing.T) {
 			forged = append(forged, other.Row(sample.Payment{Gid: txn.Gid(fmt.Sprintf("{a}:again-%d", i)), BegunAt: begin}))
 		}
 		east.events(eventsOf(forged)...)
-		if st := west.stoppedAt(east.area); st.Slot != a[0].Slot || !strings.Contains(st.Reason, "another chain") {
+		if st := west.stoppedAt(east.area); st.Slot != a[0].Slot || st.Missing || st.Applied != uint64(len(eventsOf(a))) {
 			t.Fatalf("%+v", st)
+		}
+		// Depending on how the events were batched, west first notices a repeated number or the first new one.
+		parked, err := west.journal.Divergences(context.Background(), 5)
+		if err != nil || len(parked) != 1 {
+			t.Fatal(parked, err)
+		}
+		e, err := record.DecodeEvent(parked[0].Event)
+		if err != nil || !slices.ContainsFunc(forged, func(row engine.Row) bool { return row.Gid == e.Gid }) {
+			t.Fatalf("the slot has stopped at %+v, which is not of the new history: %v", parked[0], err)
 		}
 	})
 }
