@@ -51,7 +51,11 @@ func printVerification(e *env, drift control.DriftStatus) error {
 	if drift.VerifiedMillis == 0 {
 		out.line("verified up to: never")
 	} else {
-		out.line(fmt.Sprintf("verified up to: %s (%v ago)", instant(drift.VerifiedMillis), ago(drift.VerifiedMillis)))
+		var exceptions string
+		if len(drift.Excluded) > 0 {
+			exceptions = ", except for the data that is listed as not verified"
+		}
+		out.line(fmt.Sprintf("verified up to: %s (%v ago)%s", instant(drift.VerifiedMillis), ago(drift.VerifiedMillis), exceptions))
 	}
 	if drift.HeldBack {
 		out.line("  a transaction that was decided then has not reached all its branches")

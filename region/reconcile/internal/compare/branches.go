@@ -135,7 +135,10 @@ func (r *Scanner) inspect(ctx context.Context, rep *Report, region, name, endpoi
 	for i := range part {
 		rep.Branches++
 		rep.unreadablePayload(messages.Place{Region: region, Participant: name}, &part[i], &effects[i])
-		f := r.judge(region, name, &part[i], &got[i], &effects[i])
+		f, err := r.judgeWithPeers(ctx, rep, messages.Place{Region: region, Participant: name}, &part[i], &got[i], &effects[i])
+		if err != nil {
+			return err
+		}
 		if f != nil {
 			stands, err := r.byRecord(ctx, rep, region, f)
 			if err != nil {

@@ -216,7 +216,11 @@ func (r *Scanner) branchIsRight(ctx context.Context, f *findings.Finding) bool {
 			n := r.Table.AccountSlot(b.URL, b.Account, b.Payload, tx.Slot)
 			return len(in[0].Ops) > 0 && r.judgeBarrier(p.DataRegion(n, r.Owners[n], r.RegionName), p, n, &part[0], &in[0]) == nil
 		}
-		if err != nil || !proves(f, tx, &in[0], &want[0]) || r.judge(f.Region, f.Participant, &part[0], &in[0], &want[0]) != nil {
+		if err != nil || !proves(f, tx, &in[0], &want[0]) {
+			return false
+		}
+		at := messages.Place{Region: f.Region, Participant: f.Participant}
+		if again, err := r.judgeWithPeers(ctx, &Report{}, at, &part[0], &in[0], &want[0]); err != nil || again != nil {
 			return false
 		}
 		if f.Class == findings.RowMissing {

@@ -74,6 +74,13 @@ func (d *Difference) note(replica, home *accountDigest) error {
 	return errors.Join(replicaErr, homeErr)
 }
 
+func (d *Difference) counts() string {
+	if d.postings == d.atLeast {
+		return fmt.Sprintf("has %d postings in both, but not the same", d.postings)
+	}
+	return fmt.Sprintf("has %d postings, and %d in its home", d.postings, d.atLeast)
+}
+
 func appendRecent[T any](list []T, latest T) []T {
 	return append(list[max(0, len(list)+1-readingsKept):], latest)
 }
@@ -158,7 +165,7 @@ func (s *accountScan) followUp(ctx context.Context) {
 		if d.changed {
 			busy++
 		} else {
-			idle[at.Region] = append(idle[at.Region], fmt.Sprintf("%s has %d postings, and %d in its home", at.account, d.postings, d.atLeast))
+			idle[at.Region] = append(idle[at.Region], at.account+" "+d.counts())
 		}
 	}
 	for _, region := range slices.Sorted(maps.Keys(idle)) {
@@ -168,8 +175,8 @@ func (s *accountScan) followUp(ctx context.Context) {
 			continue
 		}
 		s.rep.Skip("accounts of %s in %s: %d have other postings than their home, although the region does not lag (%s); "+
-			"unless their transactions are stuck, scan with a longer --since, or run lockstep participant recover %s --region %s --force",
-			s.name, region, len(accounts), strings.Join(accounts[:min(3, len(accounts))], "; "), s.name, region)
+			"unless their transactions are stuck, scan with a longer --since to find them. Either region may be the wrong one, so overwrite neither yet",
+			s.name, region, len(accounts), strings.Join(accounts[:min(3, len(accounts))], "; "))
 	}
 	if busy > 0 {
 		s.rep.NotePartial("accounts of %s: %d replicas were not compared with their home, because postings kept arriving", s.name, busy)
