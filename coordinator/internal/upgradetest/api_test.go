@@ -115,6 +115,9 @@ func dropUnstable(value any) {
 		if value["refund_no"] != nil && value["type"] == nil { // A region that is not upgraded yet lacks these fields.
 			delete(value, "currency")
 		}
+		if value["settlements"] != nil { // Only the request that has settled a cycle gets the warning.
+			delete(value, "warning")
+		}
 		delete(value, "merchant_name")
 		delete(value, "refundable")
 		if isEntry := value["net"] != nil; isEntry {

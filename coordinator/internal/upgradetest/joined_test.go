@@ -37,6 +37,12 @@ func upgradeJoined(t *testing.T, old, current release, database databaseFlags) {
 	all := participants{g, payments, credits}
 	var servers [2][]*service
 	joined := joinedServices(payments, g)
+	hasFormat6 := !old.isBefore("9021b94")
+	books := &accounting{payments: payments, gateway: g}
+	if hasFormat6 {
+		all = append(all, books)
+		sealCardTokens(t, old, joined)
+	}
 	for i := range joined {
 		servers[i] = []*service{d.regions()[i].service, joined[i], credits.services[i]}
 	}
@@ -55,9 +61,16 @@ func upgradeJoined(t *testing.T, old, current release, database databaseFlags) {
 		}
 	}
 
+	if hasFormat6 {
+		books.keepReports(t)
+	}
+
 	t.Log("mixed releases: west is upgraded")
 	current.start(t, d.arbiter, d.east.broker, d.west.broker)
 	current.start(t, servers[inWest]...)
+	if hasFormat6 {
+		books.checkReports(t)
+	}
 	all.work(t, "mixed")
 
 	t.Log("current release: east is upgraded during a payment, and its accounts move with their open holds")
@@ -79,6 +92,10 @@ func upgradeJoined(t *testing.T, old, current release, database databaseFlags) {
 	}
 	credits.repeatCalls(t, credits.finished)
 	all.check(t)
+	if hasFormat6 {
+		checkReport(t, payments)
+		return
+	}
 
 	t.Log("current release: the switch posts an opening balance, and the old release then refuses the database")
 	wantText(t, current.run(t, 0, d.command("participant", "set", "payments", "--upgrade-format")...), "data format: 6")

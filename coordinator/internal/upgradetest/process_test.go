@@ -41,12 +41,17 @@ func (r release) commit() string {
 	return fmt.Sprintf("%.7s", strings.TrimPrefix(filepath.Base(filepath.Dir(string(r))), "release-"))
 }
 
+// isBefore reports whether a past release is older than the release with this commit. An unlisted release counts as the newest.
+func (r release) isBefore(commit string) bool {
+	order := []string{"554ac7a", "56daffe", "c314f9d", "d809313", "9021b94"}
+	earlier := order[:slices.Index(order, commit)]
+	return slices.Contains(earlier, r.commit())
+}
+
 // releasesSince returns the past release with this commit, and all later ones.
 func releasesSince(t *testing.T, commit string) []release {
 	t.Helper()
-	order := []string{"554ac7a", "56daffe", "c314f9d", "d809313"}
-	earlier := order[:slices.Index(order, commit)]
-	return slices.DeleteFunc(pastReleases(t), func(r release) bool { return slices.Contains(earlier, r.commit()) })
+	return slices.DeleteFunc(pastReleases(t), func(r release) bool { return r.isBefore(commit) })
 }
 
 // upgradeFrom runs test in a parallel subtest for each release.

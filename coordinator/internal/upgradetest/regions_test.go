@@ -27,15 +27,31 @@ type region struct {
 // deployment is two regions and an arbiter. East initially owns the even slots.
 type deployment struct {
 	file       string
-	arbiter    *service
+	members    []*service // of the arbiter
+	arbiter    *service   // its first member
 	east, west region
 }
 
 func newDeployment(t *testing.T) deployment {
-	addr, peer := freeAddr(t), freeAddr(t)
-	d := deployment{arbiter: newService(local.Arbiter(t.TempDir(), local.Member{Name: "a", Client: addr, Peer: peer}).With("--tick", "20"))}
-	d.arbiter.ready = "http://" + addr + "/health"
-	topology := fmt.Sprintf("arbiter: [%q]\nregions:\n", addr)
+	d := newDeploymentWithMembers(t, "a")
+	d.arbiter.argv = append(d.arbiter.argv, "--tick", "20") // A single member only waits for its own election.
+	return d
+}
+
+func newDeploymentWithMembers(t *testing.T, names ...string) (d deployment) {
+	var members []local.Member
+	for _, name := range names {
+		members = append(members, local.Member{Name: name, Client: freeAddr(t), Peer: freeAddr(t)})
+	}
+	topology := "arbiter:\n"
+	for _, m := range members {
+		member := newService(local.Arbiter(t.TempDir(), m, members...))
+		member.ready = "http://" + m.Client + "/health"
+		d.members = append(d.members, member)
+		topology += fmt.Sprintf("  - %q\n", m.Client)
+	}
+	d.arbiter = d.members[0]
+	topology += "regions:\n"
 	for name, r := range map[string]*region{"east": &d.east, "west": &d.west} {
 		broker, wallet := freeAddr(t), freeAddr(t)
 		r.coordinator, r.walletURL = newCoordinator(t, "--region", name), "http://"+wallet

@@ -71,11 +71,11 @@ func (s *paymentService) payOnce(t *testing.T, number string) string {
 func (c *credits) repeatCalls(t *testing.T, finished []creditTransfer) {
 	t.Helper()
 	for _, x := range finished {
-		for _, b := range x.branches(c.urls[x.from], c.urls[1-x.from]) {
-			try(t, x.tx().Gid, b)
+		for _, b := range c.branches(x, c.urls[x.from], c.urls[1-x.from]) {
+			try(t, x.gid(), b)
 			var payload object
 			must(t, json.Unmarshal(b.Payload, &payload))
-			query := url.Values{"gid": {x.tx().Gid}, "branch_id": {b.ID}, "op": {"apply"}, "trans_type": {"tcc"}}
+			query := url.Values{"gid": {x.gid()}, "branch_id": {b.ID}, "op": {"apply"}, "trans_type": {"tcc"}}
 			apply := apiCall{path: "/" + b.ID + "/apply?" + query.Encode(), body: payload, status: http.StatusOK, sign: func(r *http.Request, _ []byte) {
 				r.Header.Set("Lockstep-Account-Slot", strconv.Itoa(barrier.SlotOf(fmt.Sprint(payload["user"]))))
 				r.Header.Set("Lockstep-Account-Epoch", "1")
@@ -95,20 +95,20 @@ func (c *credits) endSpanningTransfers(t *testing.T) {
 	for i, x := range spanningTransfers {
 		r := c.d.regions()[x.from]
 		if c.held[x.from] -= x.amount; i >= len(owners) {
-			r.abort(t, x.tx().Gid)
+			r.abort(t, x.gid())
 			continue
 		}
-		r.commit(t, x.tx().Gid, client.Finished)
+		r.commit(t, x.gid(), client.Finished)
 		c.expectCommitted(x)
 		// Each region is the home of one of its holds, which ends with all of its rows.
-		awaitForm(t, c.services, x.tx().Gid, false)
+		awaitForm(t, c.services, x.gid(), false)
 	}
 }
 
 // replaceRows switches all participants. joined has each region's payment service.
 func replaceRows(t *testing.T, old, current release, payments *paymentService, joined [2]*service, credits *credits) {
 	d, all := payments.d, participants{payments.books, payments, credits}
-	newestTransfer := func() string { return credits.finished[len(credits.finished)-1].tx().Gid }
+	newestTransfer := func() string { return credits.finished[len(credits.finished)-1].gid() }
 
 	t.Log("current release: a registration without --upgrade-format keeps the old form")
 	wantText(t, current.run(t, 0, d.command("participant", "set", "credits")...), "every posting keeps its barrier rows")
