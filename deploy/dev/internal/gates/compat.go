@@ -6,10 +6,11 @@ import (
 	"fmt"
 	"log"
 	"os"
-	"os/exec"
 	"path"
 	"path/filepath"
+	"slices"
 	"strings"
+	"sync"
 )
 
 type compatCmd struct {
@@ -17,112 +18,130 @@ type compatCmd struct {
 	Bin string `required:"" type:"existingdir" help:"Directory with the current programs."`
 }
 
-// interfaces is what the working tree offers. Reading it is slow, so it is read once for all releases.
-type interfaces struct {
-	goAPI   string // the file that writeAPI has written
-	javaAPI []string
-	help    map[string]helpFunc // by program
-}
+// check lists the working tree's changes that break users of a release.
+type check func(release) ([]string, error)
 
 func (c *compatCmd) Run(ctx context.Context) (err error) {
-	dir, err := os.MkdirTemp("", "lockstep-compat-")
+	releases, err := openReleases(ctx, c.Commits)
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	current := interfaces{goAPI: filepath.Join(dir, "api"), help: map[string]helpFunc{}}
-	if err := writeAPI(ctx, ".", current.goAPI); err != nil {
+	scratch, err := os.MkdirTemp("", "lockstep-compat-")
+	if err != nil {
 		return err
 	}
-	if current.javaAPI, err = starterAPI(ctx, "."); err != nil {
-		return err
+	defer func() { err = errors.Join(err, os.RemoveAll(scratch)) }()
+	checks := []check{
+		goCheck(ctx, c.Bin, scratch),
+		func(r release) ([]string, error) { return protobufChanges(ctx, r.source, ".") },
+		declarationCheck(ctx, "Java API", starterDir, starterAPI),
+		declarationCheck(ctx, "TypeScript API", typeScriptClientDir, typeScriptAPI),
+		declarationCheck(ctx, "HTTP API", ".", httpAPI),
+		ifReleased(pythonClientDir, func(r release) ([]string, error) { return pythonChanges(ctx, r.source, ".") }),
 	}
-	for _, pkg := range programs {
-		current.help[path.Base(pkg)] = askingOnce(programHelp(ctx, filepath.Join(c.Bin, path.Base(pkg))))
-	}
-	var errs []error
-	for _, commit := range c.Commits {
-		errs = append(errs, current.check(ctx, commit))
-	}
-	return errors.Join(errs...)
-}
 
-func (current interfaces) check(ctx context.Context, commit string) error {
-	base, err := buildBaseline(ctx, commit)
-	if err != nil {
+	// The checks use different toolchains, so one can download while another compiles.
+	// Each takes the releases in turn, because concurrent builds would repeat their shared work.
+	failures := make([][]error, len(checks))
+	var running sync.WaitGroup
+	for i, check := range checks {
+		running.Go(func() {
+			for _, r := range releases {
+				failures[i] = append(failures[i], check.run(r))
+			}
+		})
+	}
+	running.Wait()
+	if err := errors.Join(slices.Concat(failures...)...); err != nil {
 		return err
 	}
-	broken, err := apiChanges(ctx, base, current.goAPI)
-	if err != nil {
-		return err
+	for _, r := range releases {
+		log.Printf("compat: the libraries, protobuf definitions, HTTP APIs, commands and flags are compatible with %.7s", r.hash)
 	}
-	changes, err := protobufChanges(ctx, base, ".")
-	if err != nil {
-		return err
-	}
-	broken = append(broken, changes...)
-	if changes, err = starterChanges(ctx, base, current.javaAPI); err != nil {
-		return err
-	}
-	broken = append(broken, changes...)
-	for _, pkg := range programs {
-		name := path.Base(pkg)
-		changes, err := commandChanges(name, programHelp(ctx, filepath.Join(base.bin(), name)), current.help[name])
-		if err != nil {
-			return err
-		}
-		broken = append(broken, changes...)
-	}
-	if len(broken) > 0 {
-		return fmt.Errorf("changes that break users of %.7s:\n%s\nnext: keep the old form as an alias or deprecate it (docs/reference/testing.md)", commit, strings.Join(broken, "\n"))
-	}
-	log.Printf("compat: the Go and Java APIs, protobuf definitions, commands and flags are compatible with %.7s", commit)
 	return nil
 }
 
-func modulePath(ctx context.Context, dir string) (string, error) {
-	out, err := output(ctx, dir, "go", "list", "-m")
-	return strings.TrimSpace(out), err
+// run returns the check's findings as an error.
+func (c check) run(r release) error {
+	broken, err := c(r)
+	if err != nil {
+		return fmt.Errorf("compare with %.7s: %w", r.hash, err)
+	}
+	if len(broken) > 0 {
+		return fmt.Errorf("changes that break users of %.7s:\n%s\nnext: keep the old form as an alias or deprecate it (docs/reference/testing.md)", r.hash, strings.Join(broken, "\n"))
+	}
+	return nil
 }
 
-// writeAPI records the exported Go API of the module in dir.
-func writeAPI(ctx context.Context, dir, file string) error {
-	module, err := modulePath(ctx, dir)
-	if err != nil {
-		return err
+// goCheck compares the commands and the Go API. They are one check because both compile the release's packages.
+func goCheck(ctx context.Context, bin, scratch string) check {
+	currentAPI := filepath.Join(scratch, "api")
+	writeCurrentAPI := sync.OnceValue(func() error { return writeAPI(ctx, ".", currentAPI) })
+	currentHelp := map[string]helpFunc{}
+	for _, pkg := range programs {
+		name := path.Base(pkg)
+		currentHelp[name] = askingOnce(programHelp(ctx, filepath.Join(bin, name)))
 	}
-	_, err = apidiff.run(ctx, dir, "-m", "-w", file, module)
-	return err
+	return func(r release) (broken []string, err error) {
+		releasedBin, err := r.bin(ctx)
+		if err != nil {
+			return nil, err
+		}
+		for _, pkg := range programs {
+			name := path.Base(pkg)
+			changes, err := commandChanges(name, programHelp(ctx, filepath.Join(releasedBin, name)), currentHelp[name])
+			if err != nil {
+				return nil, err
+			}
+			broken = append(broken, changes...)
+		}
+		releasedAPI, err := r.goAPI(ctx)
+		if err != nil {
+			return nil, err
+		}
+		if err := writeCurrentAPI(); err != nil {
+			return nil, err
+		}
+		changes, err := apiChanges(ctx, releasedAPI, currentAPI)
+		return append(broken, changes...), err
+	}
 }
 
-// apiChanges lists the incompatible changes to importable packages in a file of writeAPI.
-func apiChanges(ctx context.Context, base baseline, file string) ([]string, error) {
-	root, err := output(ctx, ".", "go", "list", "-m", "-f", "{{.Dir}}")
-	if err != nil {
-		return nil, err
+// ifReleased applies a check only to the releases that have a directory.
+func ifReleased(dir string, c check) check {
+	return func(r release) ([]string, error) {
+		if released, err := r.has(dir); err != nil || !released {
+			return nil, err
+		}
+		return c(r)
 	}
-	report, err := output(ctx, filepath.Join(strings.TrimSpace(root), "deploy/dev/internal/gates/apichanges"), "go", "run", ".", base.api(), file)
-	var changes []string
-	for _, line := range lines(report) {
-		changes = append(changes, "Go API: "+strings.TrimPrefix(line, "- "))
-	}
-	return changes, err
 }
 
-// protobufChanges lists the violations of buf's default FILE rules, which cover the wire, JSON and generated code.
-func protobufChanges(ctx context.Context, base baseline, dir string) ([]string, error) {
-	const exitViolations = 100
-	modules, err := installFromNPM(ctx, "@bufbuild/buf@1.65.0") // This is its makers' binary. Building it takes minutes.
-	if err != nil {
-		return nil, err
+// declarationCheck requires the working tree to keep every declaration that list finds in a release.
+func declarationCheck(ctx context.Context, api, dir string, list func(ctx context.Context, repo string) ([]string, error)) check {
+	listCurrent := sync.OnceValues(func() ([]string, error) { return list(ctx, ".") })
+	return ifReleased(dir, func(r release) ([]string, error) {
+		current, err := listCurrent()
+		if err != nil {
+			return nil, fmt.Errorf("list the current %s: %w", api, err)
+		}
+		released, err := list(ctx, r.source)
+		if err != nil {
+			return nil, fmt.Errorf("list the released %s: %w", api, err)
+		}
+		return missingDeclarations(api, released, current), nil
+	})
+}
+
+func missingDeclarations(api string, before, after []string) (changes []string) {
+	kept := map[string]bool{}
+	for _, declaration := range after {
+		kept[declaration] = true
 	}
-	report, err := output(ctx, dir, filepath.Join(modules, ".bin", "buf"), "breaking", "--against", base.source())
-	if exit, ok := errors.AsType[*exec.ExitError](err); !ok || exit.ExitCode() != exitViolations || report == "" {
-		return nil, err
+	for _, declaration := range before {
+		if !kept[declaration] {
+			changes = append(changes, api+": removed or changed: "+declaration)
+		}
 	}
-	var changes []string
-	for _, line := range lines(report) {
-		changes = append(changes, "protobuf: "+line)
-	}
-	return changes, nil
+	return changes
 }

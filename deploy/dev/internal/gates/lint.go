@@ -13,6 +13,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 )
 
 // tagSets are the build configurations to lint. A file is linted in the first one that includes it.
@@ -88,6 +89,26 @@ func lint(ctx context.Context, repo string, files []string) ([]string, error) {
 			runs[run] = append(runs[run], path)
 		}
 	}
+	// The toolchains run at once, so one can download while another computes. Maven's two runs share a local repository.
+	var inGo, inScripts, inShell, inPython, inJava, ofStarter []string
+	var goErr, scriptsErr, shellErr, pythonErr, javaErr, starterErr error
+	var running sync.WaitGroup
+	running.Go(func() { inGo, goErr = lintGo(ctx, repo, runs) })
+	running.Go(func() { inScripts, scriptsErr = lintScripts(ctx, repo, scripts) })
+	running.Go(func() { inShell, shellErr = lintShell(ctx, repo, shell) })
+	running.Go(func() { inPython, pythonErr = lintPython(ctx, repo, python) })
+	running.Go(func() {
+		inJava, javaErr = lintJava(ctx, repo, java)
+		ofStarter, starterErr = lintStarter(ctx, repo, starter)
+	})
+	running.Wait()
+	findings = slices.Concat(findings, inGo, inScripts, inShell, inPython, inJava, ofStarter)
+	slices.Sort(findings)
+	return findings, errors.Join(goErr, scriptsErr, shellErr, pythonErr, javaErr, starterErr)
+}
+
+// lintGo makes the runs in turn, so that each finds the earlier ones' analysis of the dependencies in the cache.
+func lintGo(ctx context.Context, repo string, runs map[lintRun][]string) (findings []string, err error) {
 	for run, paths := range runs {
 		found, err := run.findings(ctx, repo, paths)
 		if err != nil {
@@ -95,14 +116,7 @@ func lint(ctx context.Context, repo string, files []string) ([]string, error) {
 		}
 		findings = append(findings, found...)
 	}
-	found, err := lintScripts(ctx, repo, scripts)
-	inShell, shellErr := lintShell(ctx, repo, shell)
-	inPython, pythonErr := lintPython(ctx, repo, python)
-	inJava, javaErr := lintJava(ctx, repo, java)
-	starterFindings, starterErr := lintStarter(ctx, repo, starter)
-	findings = slices.Concat(findings, found, inShell, inPython, inJava, starterFindings)
-	slices.Sort(findings)
-	return findings, errors.Join(err, shellErr, pythonErr, javaErr, starterErr)
+	return findings, nil
 }
 
 func lintRunFor(path string) (lintRun, error) {

@@ -18,7 +18,7 @@ import (
 
 type cli struct {
 	Lint     lintCmd     `cmd:"" help:"Lint the source files added after the baseline."`
-	Compat   compatCmd   `cmd:"" help:"Check the Go and Java APIs, protobuf definitions, commands and flags against each release."`
+	Compat   compatCmd   `cmd:"" help:"Check the libraries, protobuf definitions, HTTP APIs, commands and flags against each release."`
 	Changed  changedCmd  `cmd:"" help:"Print the packages whose tests the changes since a commit can affect."`
 	Releases releasesCmd `cmd:"" help:"Build each release's programs and print their directories as a path list."`
 }

@@ -11,31 +11,42 @@ import (
 	"strings"
 )
 
-// pythonTools are the pinned packages that lint and type-check Python.
-var pythonTools = []string{"ruff==0.17.8", "mypy==2.5.0"}
+// pythonTools are the pinned packages that lint and type-check Python, and compare its APIs.
+var pythonTools = []string{"ruff==0.17.8", "mypy==2.5.0", "griffe==2.4.1"}
+
+// installPythonTools returns the interpreter of an environment that has pythonTools.
+func installPythonTools(ctx context.Context) (string, error) {
+	const python = "bin/python"
+	dir, err := cached(strings.Join(pythonTools, "-"), func(dir string) error {
+		log.Printf("installing %s (first use only)", strings.Join(pythonTools, ", "))
+		if _, err := output(ctx, dir, "python3", "-m", "venv", dir); err != nil {
+			return err
+		}
+		// Python compiles the modules that it imports, which are few of those installed.
+		_, err := output(ctx, dir, filepath.Join(dir, python), append([]string{"-m", "pip", "install", "-q", "--no-compile"}, pythonTools...)...)
+		return err
+	})
+	if err != nil {
+		return "", fmt.Errorf("install the Python checks, which need Python 3 with venv: %w", err)
+	}
+	return filepath.Join(dir, python), nil
+}
 
 // lintPython runs ruff and strict mypy. The scripts' dependencies are not installed, so calls into them are not checked.
 func lintPython(ctx context.Context, repo string, files []string) (findings []string, err error) {
 	if len(files) == 0 {
 		return nil, nil
 	}
-	tools, err := cached(strings.Join(pythonTools, "-"), func(dir string) error {
-		log.Printf("installing %s (first use only)", strings.Join(pythonTools, " and "))
-		if _, err := output(ctx, dir, "python3", "-m", "venv", dir); err != nil {
-			return err
-		}
-		_, err := output(ctx, dir, filepath.Join(dir, "bin", "python"), append([]string{"-m", "pip", "install", "-q"}, pythonTools...)...)
-		return err
-	})
+	python, err := installPythonTools(ctx)
 	if err != nil {
-		return nil, fmt.Errorf("install the Python checks, which need Python 3 with venv: %w", err)
+		return nil, err
 	}
 	for _, args := range [][]string{
 		{"-m", "ruff", "check", "--quiet", "--no-cache", "--output-format=concise"},
 		{"-m", "mypy", "--strict", "--ignore-missing-imports", "--no-error-summary", "--cache-dir=" + os.DevNull},
 	} {
 		// Both tools print their findings and then exit with an error.
-		out, err := output(ctx, repo, filepath.Join(tools, "bin", "python"), append(args, files...)...)
+		out, err := output(ctx, repo, python, append(args, files...)...)
 		if _, exited := errors.AsType[*exec.ExitError](err); exited && out != "" {
 			findings = append(findings, lines(out)...)
 		} else if err != nil {

@@ -5,30 +5,8 @@ import (
 	"fmt"
 	"io/fs"
 	"path/filepath"
-	"slices"
 	"strings"
 )
-
-// starterChanges lists the Java declarations of a release's starter that are not among the current ones.
-func starterChanges(ctx context.Context, base baseline, current []string) ([]string, error) {
-	if released, err := base.has(starterDir); err != nil || !released {
-		return nil, err
-	}
-	before, err := starterAPI(ctx, base.source())
-	if err != nil {
-		return nil, err
-	}
-	return missingDeclarations(before, current), nil
-}
-
-func missingDeclarations(before, after []string) (changes []string) {
-	for _, declaration := range before {
-		if !slices.Contains(after, declaration) {
-			changes = append(changes, "Java API: removed or changed: "+declaration)
-		}
-	}
-	return changes
-}
 
 func starterAPI(ctx context.Context, repo string) ([]string, error) {
 	dir := filepath.Join(repo, starterDir)

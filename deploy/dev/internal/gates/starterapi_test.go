@@ -31,5 +31,5 @@ func TestJavaAPIChanges(t *testing.T) {
 	after := api(map[string]string{
 		"a/A.java": "package a; public class A { public void kept() {} public void added() {} protected void changed(long n) {} }",
 	})
-	wantFindings(t, missingDeclarations(before, after), nil, "removed()", "changed(int)", "interface a.Gone")
+	wantFindings(t, missingDeclarations("Java API", before, after), nil, "removed()", "changed(int)", "interface a.Gone")
 }

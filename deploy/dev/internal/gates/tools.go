@@ -16,19 +16,7 @@ import (
 // tool is a pinned Go program. Tools stay out of go.mod so that users' module graphs do not include them.
 type tool struct{ pkg, version string }
 
-var (
-	apidiff      = tool{"golang.org/x/exp/cmd/apidiff", "v0.0.0-20261121134650-e1094eeca1b5"} // as in apichanges/go.mod
-	golangciLint = tool{"github.com/golangci/golangci-lint/v2/cmd/golangci-lint", "v2.12.2"}
-)
-
-// run runs the tool in dir, installing it first if necessary.
-func (t tool) run(ctx context.Context, dir string, args ...string) (string, error) {
-	program, err := t.install(ctx)
-	if err != nil {
-		return "", err
-	}
-	return output(ctx, dir, program, args...)
-}
+var golangciLint = tool{"github.com/golangci/golangci-lint/v2/cmd/golangci-lint", "v2.12.2"}
 
 // install returns the path of the tool, which it builds on first use.
 func (t tool) install(ctx context.Context) (string, error) {

@@ -104,30 +104,32 @@ func TestAShallowCloneFetchesTheBaseline(t *testing.T) {
 	}
 }
 
+// recordAPI returns the file of writeAPI for a module with these files.
+func recordAPI(t *testing.T, files map[string]string) string {
+	t.Helper()
+	api := filepath.Join(t.TempDir(), "api")
+	if err := writeAPI(t.Context(), writeFiles(t, t.TempDir(), files), api); err != nil {
+		t.Fatal(err)
+	}
+	return api
+}
+
 func TestAPIChanges(t *testing.T) {
 	t.Parallel()
-	base := baseline(t.TempDir())
-	writeFiles(t, base.source(), map[string]string{
+	released := recordAPI(t, map[string]string{
 		"go.mod":          goMod,
 		"a/a.go":          "package a\nfunc Kept() {}\nfunc Removed() {}\nfunc Changed(int) {}\n",
 		"gone/gone.go":    "package gone\n",
 		"internal/i/i.go": "package i\nfunc Private() {}\n",
 		"cmd/c/c.go":      "package main\ntype T struct{}\nfunc (*T) M() {}\nfunc Private() {}\nfunc main() {}\n",
 	})
-	if err := writeAPI(t.Context(), base.source(), base.api()); err != nil {
-		t.Fatal(err)
-	}
-	current := writeFiles(t, t.TempDir(), map[string]string{
+	current := recordAPI(t, map[string]string{
 		"go.mod":          goMod,
 		"a/a.go":          "package a\nfunc Kept() {}\nfunc Added() {}\nfunc Changed(string) {}\n",
 		"internal/i/i.go": "package i\n",
 		"cmd/c/c.go":      "package main\ntype T struct{}\nfunc main() {}\n",
 	})
-	api := filepath.Join(current, "api")
-	if err := writeAPI(t.Context(), current, api); err != nil {
-		t.Fatal(err)
-	}
-	got, err := apiChanges(t.Context(), base, api)
+	got, err := apiChanges(t.Context(), released, current)
 	wantFindings(t, got, err, "Removed: removed", "Changed: changed", "gone: removed")
 }
 
@@ -147,32 +149,28 @@ type Twin int
 type (Record = i.Record; Asker = i.Asker; Key = i.Key; Class = i.Class; Twin = i.Twin)
 const First = i.First
 `
-	record := func(public string, edits ...string) baseline {
-		base, edit := baseline(t.TempDir()), strings.NewReplacer(edits...).Replace
-		writeFiles(t, base.source(), map[string]string{
+	record := func(public string, edits ...string) string {
+		edit := strings.NewReplacer(edits...).Replace
+		return recordAPI(t, map[string]string{
 			"go.mod":                goMod,
 			edit("internal/i/i.go"): edit("package i\n" + declarations),
 			"a/a.go":                edit("package a\n" + public + "func Takes(Class) {}\n"),
 			"b/b.go":                edit("package b\nimport \"example.test/m/a\"\nfunc Elsewhere(a.Class) {}\n"),
 		})
-		if err := writeAPI(t.Context(), base.source(), base.api()); err != nil {
-			t.Fatal(err)
-		}
-		return base
 	}
 	breaks := []string{"Gone, ", "", "int32", "int64", "Dropped", "dropped", "Changed(int)", "Changed(string)",
 		"Ask(Record)", "Ask(Record); More()", "hidden int", "hidden []int", "= 1", "= 2", "Class)", "Twin)"}
 	unmoved, moved, movedAndBroken := record(declarations), record(aliases), record(aliases, breaks...)
-	got, err := apiChanges(t.Context(), unmoved, moved.api())
+	got, err := apiChanges(t.Context(), unmoved, moved)
 	wantFindings(t, got, err)
-	for name, pair := range map[string][2]baseline{
+	for name, pair := range map[string][2]string{
 		"unmoved":                   {unmoved, record(declarations, breaks...)},
 		"moved since the release":   {unmoved, movedAndBroken},
 		"moved to a public package": {unmoved, record(aliases, append(breaks, "internal/", "public/")...)},
 		"moved before the release":  {moved, movedAndBroken},
 	} {
 		t.Run(name, func(t *testing.T) {
-			got, err := apiChanges(t.Context(), pair[0], pair[1].api())
+			got, err := apiChanges(t.Context(), pair[0], pair[1])
 			wantFindings(t, got, err, "Record.Gone: removed", "Record.Retyped: changed", "Dropped: removed", "Changed: changed",
 				"More: added", "Key: old is comparable, new is not", "First: value changed", "Takes: changed", "Elsewhere: changed")
 		})
@@ -184,8 +182,7 @@ func TestProtobufChanges(t *testing.T) {
 	message := func(fields string) map[string]string {
 		return map[string]string{"a.proto": `syntax = "proto3"; message M {` + fields + "}"}
 	}
-	base := baseline(t.TempDir())
-	writeFiles(t, base.source(), message("string gid = 1;"))
+	base := writeFiles(t, t.TempDir(), message("string gid = 1;"))
 	got, err := protobufChanges(t.Context(), base, writeFiles(t, t.TempDir(), message("string gid = 1; int64 added = 2;")))
 	wantFindings(t, got, err)
 	got, err = protobufChanges(t.Context(), base, writeFiles(t, t.TempDir(), message("string gid = 2;")))

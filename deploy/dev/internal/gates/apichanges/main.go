@@ -1,32 +1,34 @@
-// Command apichanges prints the incompatible changes between two files of "apidiff -m -w".
+// Command apichanges records a module's exported API, and prints the incompatible changes between two records.
 // Unlike the apidiff command, it follows a released alias into another package, and compares the type that it finds there.
 // It is a separate module so that users' module graphs do not include apidiff.
 package main
 
 import (
-	"archive/zip"
-	"bytes"
 	"errors"
-	"fmt"
-	"go/token"
 	"go/types"
-	"io/fs"
 	"log"
 	"os"
 	"strings"
 
 	"golang.org/x/exp/apidiff"
-	"golang.org/x/tools/go/gcexportdata"
 )
 
 func main() {
-	if len(os.Args) != 3 {
-		log.Fatal("usage: apichanges OLD NEW")
+	const usage = "usage: apichanges record MODULE-DIRECTORY FILE, or apichanges compare OLD-FILE NEW-FILE"
+	commands := map[string]func(string, string) error{"record": writeAPI, "compare": compare}
+	if len(os.Args) != 4 || commands[os.Args[1]] == nil {
+		log.Fatal(usage)
 	}
-	old, oldErr := readAPI(os.Args[1])
-	current, currentErr := readAPI(os.Args[2])
-	if err := errors.Join(oldErr, currentErr); err != nil {
+	if err := commands[os.Args[1]](os.Args[2], os.Args[3]); err != nil {
 		log.Fatal(err)
+	}
+}
+
+func compare(oldFile, currentFile string) error {
+	old, oldErr := readAPI(oldFile)
+	current, currentErr := readAPI(currentFile)
+	if err := errors.Join(oldErr, currentErr); err != nil {
+		return err
 	}
 	released := map[string]bool{}
 	for _, name := range exportedTypes(old) {
@@ -34,38 +36,7 @@ func main() {
 	}
 	undoMoves(old, released)
 	undoMoves(current, released)
-	if err := apidiff.ModuleChanges(old, current).TextIncompatible(os.Stdout, false); err != nil {
-		log.Fatal(err)
-	}
-}
-
-// readAPI returns the importable packages. The archive has the module's path, and the export data of each package as PATH.x.
-func readAPI(file string) (_ *apidiff.Module, err error) {
-	archive, err := zip.OpenReader(file)
-	if err != nil {
-		return nil, fmt.Errorf("open %s: %w", file, err)
-	}
-	defer func() { err = errors.Join(err, archive.Close()) }()
-	module := &apidiff.Module{}
-	positions, imports := token.NewFileSet(), map[string]*types.Package{} // shared, so that each type has one object
-	for _, entry := range archive.File {
-		data, err := fs.ReadFile(archive, entry.Name)
-		if err != nil {
-			return nil, fmt.Errorf("read %s: %w", file, err)
-		}
-		if entry.Name == "module" {
-			module.Path = string(data)
-			continue
-		}
-		pkg, err := gcexportdata.Read(bytes.NewReader(data), positions, imports, strings.TrimSuffix(entry.Name, ".x"))
-		if err != nil {
-			return nil, fmt.Errorf("read %s: %w", file, err)
-		}
-		if pkg.Name() != "main" && !strings.Contains(pkg.Path()+"/", "/internal/") {
-			module.Packages = append(module.Packages, pkg)
-		}
-	}
-	return module, nil
+	return apidiff.ModuleChanges(old, current).TextIncompatible(os.Stdout, false)
 }
 
 // undoMoves gives the package and name of a released alias to its target, unless the target's own name is released too.
