@@ -40,7 +40,7 @@ func (r *Scanner) judgeWithPeers(ctx context.Context, rep *Report, at messages.P
 
 // postedEffect returns what a posted branch has done to its account.
 func postedEffect(in *protocol.Inspected) (effect protocol.Effect, isPosted bool) {
-	if in.State() != protocol.Posted || len(in.Books.Entries) == 0 {
+	if in.Books == nil || in.State() != protocol.Posted || len(in.Books.Entries) == 0 {
 		return effect, false
 	}
 	return in.Books.Entries[0], true
