@@ -205,7 +205,7 @@ func (a *rebuilt) resolve(ctx context.Context) (left int, err error) {
 		if told[t.Gid] {
 			as = "--commit"
 		}
-		if out, err := a.e.Deployment.Tool(ctx, "tx", "resolve", t.Gid, as, "--reason", "the disks are lost; resolved as acknowledged to its client", "--admin-addr", admin); err != nil {
+		if out, err := a.e.Deployment.Tool(ctx, "tx", "resolve", t.Gid, as, "--unverified", "--reason", "the disks are lost; resolved as acknowledged to its client", "--admin-addr", admin); err != nil {
 			return len(doubts), fmt.Errorf("tx resolve %s %s: %w: %s", t.Gid, as, err, out)
 		}
 		a.settled[t.Gid] = true

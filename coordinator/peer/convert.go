@@ -112,7 +112,7 @@ func encode(r engine.Request) (*peerpb.DoRequest, error) {
 	case txn.Retry:
 		out.Event = &peerpb.DoRequest_Retry{Retry: &peerpb.Empty{}}
 	case txn.Resolve:
-		out.Event = &peerpb.DoRequest_Resolve{Resolve: &peerpb.Resolve{Commit: e.Commit, Reason: e.Reason, ByOperator: e.ByOperator}}
+		encodeResolve(out, e)
 	case engine.Adopt:
 		raw, err := e.Tx.Encode()
 		if err != nil {
@@ -179,6 +179,8 @@ func decode(in *peerpb.DoRequest) (r engine.Request, err error) {
 		r.Event = txn.Retry{}
 	case *peerpb.DoRequest_Resolve:
 		r.Event = txn.Resolve{Commit: e.Resolve.GetCommit(), Reason: e.Resolve.GetReason(), ByOperator: e.Resolve.GetByOperator()}
+	case *peerpb.DoRequest_Restore:
+		r.Event, err = decodeRestore(e.Restore)
 	case *peerpb.DoRequest_Adopt:
 		tx, err := recordOf(r.Gid, "adopt", e.Adopt)
 		if err != nil {

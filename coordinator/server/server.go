@@ -328,7 +328,7 @@ func (s *Server) build(ctx context.Context) error {
 	if s.regions != nil {
 		s.admin.Owner = s.runner.OwnerRegion
 		s.admin.CheckCommit = func(ctx context.Context, gid txn.Gid) error {
-			return s.planner.CheckResolve(ctx, gid, true, s.runner.Do)
+			return s.planner.PreviewCommit(ctx, gid, s.runner.Do)
 		}
 		s.admin.Cover = s.planner.Cover
 		s.admin.Late = s.regions.takeover

@@ -58,14 +58,14 @@ func (s *State) BranchDigest() string {
 	return string(sum.Sum(nil))
 }
 
-// MayLackBranches reports whether a failed region may have committed the transaction with branches that this record lacks.
+// MayLackBranches reports whether the transaction may need branches that only a failed region's record has.
 func (s *State) MayLackBranches() bool {
 	return s.reconstructed() || s.Labels[RebuiltLabel] != "" || s.Labels[resolvedLabel] != ""
 }
 
 // markResolved must precede the commit of a transaction in doubt. An Execute has all of its branches from the start.
 func (w *work) markResolved() {
-	if w.s.Mode != ModeTCC || w.s.isExecute() || w.s.MayLackBranches() {
+	if w.s.Mode != ModeTCC || w.s.isExecute() || w.s.IsRestored() || w.s.MayLackBranches() {
 		return
 	}
 	w.s.Labels = withLabel(w.s.Labels, resolvedLabel)

@@ -93,6 +93,10 @@ type Resolve struct {
 	OnlyProof bool
 	// Cause is the CauseLabel of a failed region's abort. It is never sent to another process.
 	Cause string
+	// Restored has the branches with which an operator commits a rebuilt transaction. It is nil for any other decision.
+	Restored *Restored
+	// Unverified skips the commit checks of a rebuilt transaction. It is never sent to another process.
+	Unverified bool
 }
 
 // Stop is an operator's stop: nothing is called any more until a Retry. A decision that stands, stands.

@@ -30,7 +30,7 @@ const ReplayLabel = "lockstep.replay"
 const EpochLabel = "lockstep.epoch"
 
 // ownLabels are set only by the coordinator, because its decisions depend on them.
-var ownLabels = []string{BalancedLabel, ClientHoldsLabel, ProvenLabel, RebuiltEpochLabel, rejectedLabel, resolvedLabel}
+var ownLabels = []string{BalancedLabel, ClientHoldsLabel, ProvenLabel, RebuiltEpochLabel, RestoredLabel, rejectedLabel, resolvedLabel}
 
 // admitLabels checks the labels of a new transaction. It applies EpochLabel, and returns the others.
 func (w *work) admitLabels(labels map[string]string) (map[string]string, error) {
@@ -64,7 +64,7 @@ func (w *work) admitLabels(labels map[string]string) (map[string]string, error) 
 	return others, nil
 }
 
-// reconstructed reports whether the transaction was rebuilt from its participants. There is no request to compare a repeat with.
+// reconstructed reports whether the transaction was rebuilt from its participants, and knows its branches only by their ids.
 func (s *State) reconstructed() bool {
 	return s.Digest == "" && slices.ContainsFunc(s.Branches, func(b Branch) bool { return strings.HasSuffix(b.Confirm, SettlePath) })
 }

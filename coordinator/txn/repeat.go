@@ -23,7 +23,7 @@ type RequestSum struct {
 // RequestSum returns nil if the request was lost with its region.
 func (s *State) RequestSum() *RequestSum {
 	switch {
-	case s.reconstructed():
+	case s.lacksRequest():
 		return nil
 	case s.Digest == "":
 		return &RequestSum{}

@@ -132,7 +132,7 @@ func (w *work) prepare(e Prepare) error {
 		return w.s.refuse(CodeMismatch, "it was begun as %s, not as %s, and is %s", w.s.Mode, e.Spec.Mode, w.s.Phase)
 	case w.s.InDoubt:
 		return w.s.refuseDoubt("prepared again")
-	case e.Spec.Digest != "" && w.s.reconstructed():
+	case e.Spec.Digest != "" && w.s.lacksRequest():
 		w.emit(Answer{Accepted})
 		return nil
 	case e.Spec.Digest != w.s.Digest && !w.s.repeatedBy(&e.Spec):
@@ -348,7 +348,7 @@ func (w *work) execute(e Execute) error {
 		return w.s.refuseDoubt("executed")
 	}
 	if w.s.Phase != PhaseNone {
-		repeat := w.s.repeatedBy(&e.Spec) || w.s.reconstructed()
+		repeat := w.s.repeatedBy(&e.Spec) || w.s.lacksRequest()
 		if w.s.Mode != e.Spec.Mode || !repeat {
 			return w.s.MismatchError()
 		}
@@ -465,6 +465,11 @@ func (w *work) resolve(e Resolve) error {
 	if e.Commit && !e.ByOperator && w.mayExceedLostCommit() {
 		w.awaitRecord()
 		return nil
+	}
+	if e.Commit && e.Restored != nil {
+		if err := w.restore(e.Restored.Branches); err != nil {
+			return err
+		}
 	}
 	if e.ByOperator && !e.Commit {
 		w.s.Labels = withLabel(w.s.Labels, OperatorLabel)

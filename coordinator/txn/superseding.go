@@ -21,9 +21,11 @@ func (s *State) Supersedes(lost *State) bool {
 	case !lost.Phase.Commit(): // A client can continue only a transaction whose tries it sends itself.
 		return s.IsSelfContained() || lost.isExecute()
 	}
+	// A restored payload has the participant's encoding, so only the participant can compare it with the client's.
+	comparesPayloads := s.IsSelfContained() && !s.IsRestored()
 	return slices.ContainsFunc(s.Branches, func(own Branch) bool {
 		i := lost.branch(own.ID)
-		return !own.Message && (i < 0 || s.IsSelfContained() && !own.postsLike(&lost.Branches[i]))
+		return !own.Message && (i < 0 || comparesPayloads && !own.postsLike(&lost.Branches[i]))
 	})
 }
 

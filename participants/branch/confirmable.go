@@ -98,7 +98,7 @@ func (p *Participant) isBookedOtherwise(ctx context.Context, name string, k barr
 
 func (p *Participant) confirmable(ctx context.Context, query protocol.CommitQuery) (answer protocol.CommitAnswer, err error) {
 	answer.Branches = make([]protocol.HoldReport, len(query.Branches))
-	kept := protocol.CommitQuery{Gid: query.Gid, Repeat: query.Repeat}
+	kept := protocol.CommitQuery{Gid: query.Gid, Repeat: query.Repeat, Describe: query.Describe}
 	var names []string
 	var positions []int
 	for i, b := range query.Branches {
@@ -123,6 +123,12 @@ func (p *Participant) confirmable(ctx context.Context, query protocol.CommitQuer
 		return answer, err
 	}
 	answer.Held, answer.AnyPosted, answer.Posted, answer.Differing = found.Held, found.AnyPosted, found.Posted, found.Differing
+	for _, e := range found.Entries {
+		if e.Changes, err = encodedChanges(keeper, e.Name, e.Payload); err != nil {
+			return answer, fmt.Errorf("describe branch %s of %s: %w", e.ID, query.Gid, err)
+		}
+		answer.Entries = append(answer.Entries, e)
+	}
 	for n, report := range found.Branches {
 		if report.Verdict == protocol.HoldMatches || report.Verdict == protocol.HoldPosted || query.Repeat && !report.Invalid {
 			if report.Changes, err = encodedChanges(keeper, names[n], kept.Branches[n].Payload); err != nil {

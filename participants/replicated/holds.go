@@ -76,8 +76,25 @@ func (s *store) Confirmable(ctx context.Context, query protocol.CommitQuery, nam
 		if i := slices.Index(keys, k); query.Repeat && stored[k].State == posted && (i < 0 || s.isPostedOtherwise(stored[k], wanted[i])) {
 			answer.Differing = append(answer.Differing, k.Branch)
 		}
+		if query.Describe && s.isRepeatable(stored[k]) {
+			answer.Entries = append(answer.Entries, stored[k].described())
+		}
 	}
 	return answer, nil
+}
+
+// isRepeatable reports whether a held or posted entry has a payload with which a confirm or an apply writes the same entry.
+func (s *store) isRepeatable(e entry) bool {
+	hasPayload := (e.State == pending || e.State == posted) && !e.damaged && !e.folded
+	if !hasPayload {
+		return false
+	}
+	again, err := s.wantedEntry(e.Handler, e.key(), []byte(e.Payload))
+	return err == nil && e.isFor(again) && e.Payload == again.Payload
+}
+
+func (e entry) described() protocol.Entry {
+	return protocol.Entry{ID: e.Branch, Name: e.Handler, Payload: []byte(e.Payload), Effect: protocol.Effect(e.Held), IsPosted: e.State == posted, ByClient: e.ByClient}
 }
 
 // isPostedOtherwise compares the effects, because a correct repeat may have another timestamp in its payload.

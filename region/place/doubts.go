@@ -128,6 +128,7 @@ func (p *Place) tries(ctx context.Context, moves []engine.Move) (map[txn.Gid][]r
 				}
 				for _, one := range list {
 					one.Participant = part.Name
+					one.ByClient = one.ByClient || p.isHeldSinceFailover(&part, one)
 					out[one.Gid] = append(out[one.Gid], one)
 				}
 			})
@@ -234,6 +235,8 @@ func (p *Place) known(ctx context.Context, m engine.Move, s *txn.State, tries []
 	op := txn.OpCancel
 	switch {
 	case !s.Phase.Commit():
+	case s.IsRestored(): // The failed region's record may have the try. ReleaseStrays ends it after the recovery.
+		return nil
 	case s.MayLackBranches():
 		op = txn.OpConfirm
 	case s.Epoch >= uint64(m.Owner.Epoch): // It may repeat a lost transaction that had the try. ReleaseStrays ends it after the recovery.

@@ -272,6 +272,9 @@ func (p *Place) Returned(ctx context.Context, m engine.Move, tx *record.Tx) erro
 	var refused *txn.Error
 	switch {
 	case errors.As(err, &refused) && refused.Code == txn.CodeIncomplete:
+		if isSuperseded, err := p.endIfRestoredOtherwise(cctx, m, tx); isSuperseded || err != nil {
+			return p.worked(m, tx, err)
+		}
 		// The same decision, and here is the whole record: what only the lost region knew of is posted from it.
 		return p.worked(m, tx, errors.Join(p.cfg.Post(cctx, tx), p.awaitRebuilt(ctx, m, tx)))
 	case errors.As(err, &refused):

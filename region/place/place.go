@@ -66,6 +66,8 @@ type Config struct {
 	End func(ctx context.Context, m engine.Move, try recovery.Try, op txn.Op) error
 	// CheckEvidence fails if a confirmed branch must not commit a transaction in doubt. It may be nil.
 	CheckEvidence func(ctx context.Context, gid txn.Gid) error
+	// AltersPostings reports whether a record lacks or alters a branch that is posted under its gid. It may be nil.
+	AltersPostings func(ctx context.Context, record *txn.State) (bool, error)
 	// ListPartlyPosted stores a finding that needs manual review. If it is nil, the transaction stays listed as divergent.
 	ListPartlyPosted func(ctx context.Context, gid txn.Gid, cause error) error
 	// Survive makes ConfirmOwners ask the arbiter even before this process has seen a strict epoch.

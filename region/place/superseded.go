@@ -45,6 +45,22 @@ func (p *Place) endSuperseded(ctx context.Context, m engine.Move, theirs *record
 	return errors.Join(doubts, p.cfg.Cancel(ctx, m, rest))
 }
 
+// endIfRestoredOtherwise completes txn.State.Supersedes for a restored commit, whose payloads only the participants can compare.
+// The owner has answered that its confirms of those payloads have ended, so the postings show its version.
+func (p *Place) endIfRestoredOtherwise(ctx context.Context, m engine.Move, theirs *record.Tx) (isSuperseded bool, _ error) {
+	if p.cfg.AltersPostings == nil {
+		return false, nil
+	}
+	stored, err := p.Forward(ctx, m.Owner.Region, engine.Request{Gid: theirs.State.Gid, Want: engine.WantAccepted, Border: true})
+	if err != nil || !stored.State.IsRestored() {
+		return false, err
+	}
+	if differs, err := p.cfg.AltersPostings(ctx, &theirs.State); err != nil || !differs {
+		return false, err
+	}
+	return true, p.endSuperseded(ctx, m, theirs, &stored.State)
+}
+
 // listAlteredAtHome lists a commit that has reused the id of a branch which is posted at an account that has stayed in this region.
 // A recovery replaces such a posting only in a replica.
 func (p *Place) listAlteredAtHome(ctx context.Context, theirs, here *txn.State) (doubts error) {

@@ -37,6 +37,8 @@ type CommitQuery struct {
 	// Repeat means that a failed region may have committed another request under the gid. The query then also goes to replicas.
 	// It asks for Differing, and for the Changes of branches without a hold.
 	Repeat bool `json:"repeat,omitempty"`
+	// Describe asks for Entries.
+	Describe bool `json:"describe,omitempty"`
 }
 
 // QueriedBranch is a branch as its transaction has stored it.
@@ -61,6 +63,22 @@ type CommitAnswer struct {
 	Posted []string `json:"posted,omitempty"`
 	// Differing names the posted branches that the query lacks, or has with another effect.
 	Differing []string `json:"differing,omitempty"`
+	// Entries describes the branches in Held and Posted whose payloads the database stores. An older participant describes none.
+	Entries []Entry `json:"entries,omitempty"`
+}
+
+// Entry is a held or posted branch as a database has stored it.
+type Entry struct {
+	ID string `json:"id"`
+	// Name is the branch's path without the operation, such as "spend".
+	Name    string `json:"name"`
+	Payload []byte `json:"payload"`
+	Effect  Effect `json:"effect"`
+	// Changes is the value that ChangesHeader would have.
+	Changes  string `json:"changes,omitempty"`
+	IsPosted bool   `json:"posted,omitempty"`
+	// ByClient marks a hold that a client's own try has made.
+	ByClient bool `json:"by_client,omitempty"`
 }
 
 // HoldReport says whether a branch's confirm would succeed.

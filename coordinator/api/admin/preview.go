@@ -21,10 +21,10 @@ func (s *Server) previewResolve(w http.ResponseWriter, r *http.Request) {
 		writeError(w, http.StatusBadRequest, &Error{Code: "invalid", Text: "decision: must be commit or abort", Next: "lockstep tx resolve --help"})
 		return
 	}
-	rep, err := s.resolvable(r.Context(), txn.Gid(gid), decision != "abort")
+	rep, err := s.resolvable(r.Context(), txn.Gid(gid), decision != "abort", isUnverified(r.URL.Query()))
 	view := ViewOf(&rep, true)
 	if err == nil {
-		view.Warnings, err = s.cover(r.Context(), txn.Gid(gid), decision, true)
+		view.Warnings, err = s.cover(r.Context(), txn.Gid(gid), decision, isUnverified(r.URL.Query()), true)
 	}
 	if err != nil {
 		refused(w, gid, err)
@@ -33,7 +33,7 @@ func (s *Server) previewResolve(w http.ResponseWriter, r *http.Request) {
 	write(w, http.StatusOK, view)
 }
 
-func (s *Server) resolvable(ctx context.Context, gid txn.Gid, commit bool) (engine.Reply, error) {
+func (s *Server) resolvable(ctx context.Context, gid txn.Gid, commit, isUnverified bool) (engine.Reply, error) {
 	rep, err := s.Engine.Do(ctx, engine.Request{Gid: gid, Want: engine.WantAccepted})
 	if err != nil {
 		return rep, err
@@ -52,12 +52,19 @@ func (s *Server) resolvable(ctx context.Context, gid txn.Gid, commit bool) (engi
 	}
 	rep.State.Gid = gid
 	_, _, err = txn.Step(rep.State, txn.Resolve{Commit: commit, Reason: "dry run", ByOperator: true})
+	skipsCheck := commit && isUnverified && rep.State.AwaitsPayloads()
 	switch {
-	case s.CheckCommit == nil:
+	case s.CheckCommit == nil, skipsCheck:
 	case commit && err == nil:
 		err = s.CheckCommit(ctx, gid)
-	case !commit && rep.State.IsProven() && errors.As(s.CheckCommit(ctx, gid), new(*txn.Error)): // Only an abort can end it.
+	case !commit && rep.State.IsProven() && isFinalRefusal(s.CheckCommit(ctx, gid)): // Only an abort can end it.
 		err = nil
 	}
 	return rep, err
+}
+
+// isFinalRefusal is false for a refusal that the failed region's return would end.
+func isFinalRefusal(err error) bool {
+	refusal, isRefusal := errors.AsType[*txn.Error](err)
+	return isRefusal && refusal.Code != txn.CodeInDoubt
 }

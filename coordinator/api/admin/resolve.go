@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"net/url"
 	"strings"
 
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
@@ -23,6 +24,9 @@ type Late interface {
 // CommitIfHeld is the decision that commits only if every branch is held or posted.
 // It is not a parameter of its own, because an older coordinator would ignore that and commit.
 const CommitIfHeld = "commit-if-held"
+
+// unverifiedWarning accompanies a commit that has skipped the check of a rebuilt transaction.
+const unverifiedWarning = "it is committed unverified; if a hold does not belong to the failed region's commit, offset it with a new transaction"
 
 // reasonBytesMax bounds a reason.
 const reasonBytesMax = 500
@@ -54,10 +58,11 @@ func (s *Server) resolve(w http.ResponseWriter, r *http.Request) {
 	var gaps []string
 	var err error
 	if !isEvidence {
-		gaps, err = s.cover(r.Context(), txn.Gid(gid), word, false)
+		gaps, err = s.cover(r.Context(), txn.Gid(gid), word, isUnverified(q), false)
 	}
 	if err == nil {
-		rep, err = s.resolved(r.Context(), txn.Gid(gid), txn.Resolve{Commit: word != "abort", Reason: "operator: " + reason, ByOperator: !isEvidence})
+		decision := txn.Resolve{Commit: word != "abort", Reason: "operator: " + reason, ByOperator: !isEvidence, Unverified: isUnverified(q)}
+		rep, err = s.resolved(r.Context(), txn.Gid(gid), decision)
 	}
 	on := []any{"gid", gid, "decision", word, "reason", reason}
 	if len(gaps) > 0 {
@@ -78,13 +83,15 @@ func (s *Server) resolve(w http.ResponseWriter, r *http.Request) {
 	write(w, http.StatusOK, view)
 }
 
+func isUnverified(q url.Values) bool { return q.Get("unverified") == "true" }
+
 // cover recreates the holds for an operator's commit, and returns the warnings. A plain commit goes on without a hold,
 // because a client may have seen a commit whose money was spent again after the failover.
-func (s *Server) cover(ctx context.Context, gid txn.Gid, decision string, isDryRun bool) ([]string, error) {
+func (s *Server) cover(ctx context.Context, gid txn.Gid, decision string, isUnverified, isDryRun bool) ([]string, error) {
 	if decision == "abort" || s.Cover == nil && decision != CommitIfHeld {
 		return nil, nil
 	}
-	rep, err := s.resolvable(ctx, gid, true)
+	rep, err := s.resolvable(ctx, gid, true, isUnverified)
 	if rep.State.Phase.Decided() { // The decision is not the operator's any more. The caller gives the answer for that.
 		return nil, nil
 	} else if err != nil {
@@ -97,6 +104,9 @@ func (s *Server) cover(ctx context.Context, gid txn.Gid, decision string, isDryR
 	if err == nil && len(gaps) > 0 && decision == CommitIfHeld {
 		return nil, &txn.Error{Code: txn.CodePhase, Gid: gid, Phase: rep.State.Phase,
 			Text: strings.Join(gaps, "; ") + ". It stays in doubt; remove the cause and repeat the command, or leave out --require-holds"}
+	}
+	if isUnverified && rep.State.AwaitsPayloads() {
+		gaps = append(gaps, unverifiedWarning)
 	}
 	return gaps, err
 }

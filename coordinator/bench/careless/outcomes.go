@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
+	"github.com/lockstep-tx/lockstep/region/plans"
 )
 
 // Outcomes is what the coordinators have recorded of the scripts.
@@ -85,18 +86,30 @@ func (c *Client) addCommit(o *Outcomes, s *Script, confirmed []Branch) error {
 		if i := slices.IndexFunc(c.Services, func(other Service) bool { return strings.HasPrefix(b.Confirm, "lockstep://"+other.Name+"/") }); i >= 0 {
 			service = c.Services[i] // A repeat may have gone to another service.
 		}
-		amount, isWhole := service.units(b.Payload)
-		if !isWhole {
-			return fmt.Errorf("has committed the amount %v; the service must refuse a fraction of its smallest unit", valueAt(b.Payload, service.AmountPath))
+		account, amount, err := service.effectOf(b.Payload)
+		if err != nil {
+			return err
 		}
 		if strings.HasSuffix(b.Confirm, "/"+service.Debit+"/confirm") {
 			amount = -amount
 		}
 		sum += amount
-		o.Changes[fmt.Sprint(service.Name, " ", b.Payload[service.AccountField])] += amount
+		o.Changes[fmt.Sprint(service.Name, " ", account)] += amount
 	}
 	if sum != 0 {
 		o.Unbalanced = append(o.Unbalanced, fmt.Sprintf("%v\n  is committed, and does not balance: %+v", s, confirmed))
 	}
 	return nil
+}
+
+// effectOf returns the account and the amount of a committed payload. One that an operator's commit has restored may have only its plan.
+func (s Service) effectOf(payload map[string]any) (account any, amount int64, _ error) {
+	if plan, isPlanned := payload[plans.Field].(map[string]any); isPlanned && len(payload) == 1 {
+		payload, s = plan, Service{AccountField: "account", AmountPath: []string{"amount"}}
+	}
+	amount, isWhole := s.units(payload)
+	if !isWhole {
+		return nil, 0, fmt.Errorf("has committed the amount %v; the service must refuse a fraction of its smallest unit", valueAt(payload, s.AmountPath))
+	}
+	return payload[s.AccountField], amount, nil
 }

@@ -17,6 +17,7 @@ type txResolveCmd struct {
 	DryRun bool     `help:"Check that each transaction can take this decision, and change nothing."`
 
 	RequireHolds bool `help:"With --commit: refuse a transaction if a hold cannot be recreated or checked. The default is to warn and commit, which can overdraw an account."`
+	Unverified   bool `help:"With --commit: also commit a rebuilt transaction whose holds may not belong to the failed region's commit. A wrong hold creates or destroys money, so first compare each with the client's records."`
 }
 
 // Run resolves the transactions. It shows a single one in full, and otherwise one line for each.
@@ -54,6 +55,9 @@ func (c *txResolveCmd) resolve(e *env, gid string) (*admin.Transaction, error) {
 	t, q := &admin.Transaction{}, url.Values{"gid": {gid}, "decision": {c.decision()}, "reason": {c.Reason}}
 	if c.Commit && c.RequireHolds {
 		q.Set("decision", admin.CommitIfHeld)
+	}
+	if c.Commit && c.Unverified {
+		q.Set("unverified", "true")
 	}
 	var err error
 	if c.DryRun {

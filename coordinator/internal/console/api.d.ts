@@ -585,6 +585,7 @@ interface ApiResolveRequest {
   decision: string;
   reason: string;
   dry_run?: boolean;
+  unverified?: boolean;
 }
 
 interface ApiRetentionStatus {

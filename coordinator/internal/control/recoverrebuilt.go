@@ -19,18 +19,20 @@ import (
 // This file reads the records that a slot's new owner has of lost transactions: those that it rebuilt from surviving participants,
 // and repeats whose abort it withholds.
 
-// rebuiltCommits returns those with a branch at a replicated participant. Their records have no payloads, so replication cannot
-// post them. No comparison finds them either: a recovered database is a copy of a region that lacks the same branches.
+// rebuiltCommits returns those with a branch at a replicated participant. Their records may lack the failed region's branches, so
+// replication cannot post those. No comparison finds them either: a recovered database is a copy of a region that lacks the same branches.
 func (r *RecoveryRun) rebuiltCommits(ctx context.Context, participants []registry.Participant) (gids []string, _ error) {
 	commits := map[string]bool{}
 	for _, region := range r.present(r.s.File.Names()) {
-		all, err := r.list(ctx, region, url.Values{"label": {txn.RebuiltLabel + "=true"}})
-		if err != nil {
-			return nil, fmt.Errorf("list the rebuilt transactions in %s: %w", region, err)
-		}
-		for _, tx := range all {
-			if tx.Decided() == "commit" && tx.Labels[txn.RebuiltLabel] != "" {
-				commits[tx.Gid] = true
+		for _, label := range []string{txn.RebuiltLabel, txn.RestoredLabel} {
+			all, err := r.list(ctx, region, url.Values{"label": {label + "=true"}})
+			if err != nil {
+				return nil, fmt.Errorf("list the rebuilt transactions in %s: %w", region, err)
+			}
+			for _, tx := range all {
+				if tx.Decided() == "commit" && tx.Labels[label] != "" {
+					commits[tx.Gid] = true
+				}
 			}
 		}
 	}

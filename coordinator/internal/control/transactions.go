@@ -97,6 +97,8 @@ type ResolveRequest struct {
 	Decision string `json:"decision"`
 	Reason   string `json:"reason"`
 	DryRun   bool   `json:"dry_run,omitempty"`
+	// Unverified also commits a rebuilt transaction whose holds may not belong to the failed region's commit.
+	Unverified bool `json:"unverified,omitempty"`
 }
 
 // BulkResult has one item for each requested transaction, in order. A failure does not stop the others.
@@ -122,6 +124,9 @@ func (s Support) Retry(ctx context.Context, a Actor, req RetryRequest) (*BulkRes
 // Resolve resolves transactions.
 func (s Support) Resolve(ctx context.Context, a Actor, req ResolveRequest) (*BulkResult, error) {
 	query := url.Values{"decision": {req.Decision}, "reason": {req.Reason}}
+	if req.Unverified {
+		query.Set("unverified", "true")
+	}
 	switch {
 	case req.Decision != "commit" && req.Decision != "abort":
 		return nil, invalid("decision", "%q is not commit or abort", req.Decision)

@@ -77,6 +77,12 @@ func (p *Planner) IsAlteredRepeat(ctx context.Context, s *txn.State) (bool, erro
 	return found.contradiction(s) != nil, err
 }
 
+// AltersPostings reports whether a record lacks or alters a branch that is posted under its gid.
+func (p *Planner) AltersPostings(ctx context.Context, s *txn.State) (bool, error) {
+	found, err := p.compareWithPosted(ctx, s)
+	return found.alteration(s) != nil, err
+}
+
 // GuardTries returns an invoker that compares an Execute while its tries are in flight.
 func (p *Planner) GuardTries(next engine.Invoker) engine.Invoker {
 	if p.Participants == nil || p.SkipCommitChecks {
@@ -139,14 +145,17 @@ func (p *Planner) checkRecoveringCommit(ctx context.Context, s *txn.State, isBal
 
 // resolve serves the decision of a transaction in doubt.
 func (p *Planner) resolve(ctx context.Context, req engine.Request, decision txn.Resolve, next Do) (engine.Reply, error) {
+	if decision.Commit && decision.ByOperator {
+		return p.commitForOperator(ctx, req, decision, next)
+	}
 	if decision.Commit {
-		if err := p.CheckResolve(ctx, req.Gid, decision.ByOperator, next); err != nil {
+		if err := p.CheckEvidence(ctx, req.Gid, next); err != nil {
 			return engine.Reply{}, err
 		}
 		return next(ctx, req)
 	}
 	reply, err := next(ctx, req)
-	if hasCode(err, txn.CodePhase) && hasCode(p.CheckResolve(ctx, req.Gid, true, next), txn.CodePhase) {
+	if hasCode(err, txn.CodePhase) && hasCode(p.PreviewCommit(ctx, req.Gid, next), txn.CodePhase) {
 		// A confirmed branch forbids an abort on an operator's word. But the check proves that this is not the request that was committed.
 		decision.ByOperator = false
 		req.Event = decision
@@ -162,20 +171,27 @@ func (p *Planner) resolve(ctx context.Context, req engine.Request, decision txn.
 	return reply, nil
 }
 
-// CheckResolve fails if a transaction in doubt must not commit, on an operator's word or on the evidence of a confirmed branch.
-// It leaves the holds to Cover. A rebuilt transaction has no payloads that could be checked.
-func (p *Planner) CheckResolve(ctx context.Context, gid txn.Gid, byOperator bool, next Do) error {
+// CheckEvidence fails if a confirmed branch must not commit a transaction in doubt.
+func (p *Planner) CheckEvidence(ctx context.Context, gid txn.Gid, next Do) error {
 	table, err := p.awaitTable(ctx)
 	if err != nil || !p.checksCommits(table) {
 		return err
 	}
 	stored, err := next(ctx, engine.Request{Gid: gid, Want: engine.WantAccepted})
-	s := &stored.State
-	if err != nil || s.Mode != txn.ModeTCC || s.Phase.Decided() || isRebuilt(s) {
+	if err != nil {
 		return err
 	}
+	return p.checkStoredCommit(ctx, &stored.State, false)
+}
+
+// checkStoredCommit fails if a transaction in doubt must not commit, on an operator's word or on the evidence of a confirmed branch.
+// It leaves the holds to Cover, and a rebuilt transaction to checkRebuilt.
+func (p *Planner) checkStoredCommit(ctx context.Context, s *txn.State, byOperator bool) error {
+	if s.Mode != txn.ModeTCC || s.Phase.Decided() || isRebuilt(s) {
+		return nil
+	}
 	if !s.InDoubt { // It could get a branch, and fall into doubt, before the decision arrives.
-		return &txn.Error{Code: txn.CodePhase, Gid: gid, Phase: s.Phase, Text: fmt.Sprintf("it is %s and not in doubt: there is nothing to resolve", s.Phase)}
+		return &txn.Error{Code: txn.CodePhase, Gid: s.Gid, Phase: s.Phase, Text: fmt.Sprintf("it is %s and not in doubt: there is nothing to resolve", s.Phase)}
 	}
 	if !byOperator && (!s.AbortWithheld() || !s.IsSelfContained()) { // It is the failed region's own record, or it waits for that record.
 		return nil
@@ -191,7 +207,7 @@ func (p *Planner) CheckResolve(ctx context.Context, gid txn.Gid, byOperator bool
 	if obstacle == nil {
 		return nil
 	}
-	refusal := &txn.Error{Code: txn.CodeInDoubt, Gid: gid, Phase: s.Phase, Text: fmt.Sprintf("it cannot be committed (%v); wait for the failed region, or abort it", obstacle)}
+	refusal := &txn.Error{Code: txn.CodeInDoubt, Gid: s.Gid, Phase: s.Phase, Text: fmt.Sprintf("it cannot be committed (%v); wait for the failed region, or abort it", obstacle)}
 	if byOperator {
 		refusal.Code = txn.CodePhase
 	}
@@ -208,8 +224,8 @@ func (p *Planner) Cover(ctx context.Context, s *txn.State, isDryRun bool) (gaps 
 	case err != nil:
 		return nil, err
 	case isRebuilt(s):
-		return []string{"it was rebuilt from its surviving holds and has no payloads, so Lockstep could not check that it balances, " +
-			"that it has all of its branches, or that the missing ones have funds"}, nil
+		return []string{"it was rebuilt from its surviving holds, and Lockstep has no payloads of other branches; " +
+			"it could not check that the transaction has all of its branches, or that the missing ones have funds"}, nil
 	case s.Mode != txn.ModeTCC || !p.checksCommits(table):
 		return []string{"its holds were not checked, because that needs a TCC transaction, replicated participants and commit checks"}, nil
 	}

@@ -39,7 +39,11 @@ func (p *Planner) compareWithPosted(ctx context.Context, s *txn.State) (comparis
 		return nil, err
 	}
 	owners := p.Owners()
-	databases := survivingDatabases(table, owners, s)
+	return p.askDatabases(ctx, owners, survivingDatabases(table, owners, s))
+}
+
+// askDatabases returns those that have answered. It fails unless all others are optional.
+func (p *Planner) askDatabases(ctx context.Context, owners *slot.Map, databases comparison) (comparison, error) {
 	var all sync.WaitGroup
 	for _, h := range databases {
 		h.isOptional = h.isOptional && !p.WaitForLostBranches

@@ -26,8 +26,11 @@ const replicaWait = 2 * time.Second
 
 // MayBeIncomplete reports whether Complete has anything to check. A trimmed record cannot be told from an ordinary one.
 func MayBeIncomplete(stored *txn.State, repeat *txn.Spec) bool {
-	return stored.Phase.Commit() && len(stored.Branches) > 0 && (byName(stored) || repeat.Labels[txn.ReplayLabel] != "")
+	return stored.Phase.Commit() && len(stored.Branches) > 0 && (isRebuilt(stored) || repeat.Labels[txn.ReplayLabel] != "")
 }
+
+// isRebuilt reports whether a record with branches has only those that the surviving participants knew.
+func isRebuilt(stored *txn.State) bool { return byName(stored) || stored.IsRestored() }
 
 // Complete posts the missing branches of a committed transaction that an Execute has repeated. It does nothing for an ordinary
 // record. While the failed region may still return the original, it requires the label txn.ReplayLabel, which says that the request is that original.
@@ -40,9 +43,11 @@ func (s *Settler) Complete(ctx context.Context, stored *txn.State, repeat *txn.S
 		return nil
 	case s.Table == nil || s.Owners == nil:
 		return errors.New("this coordinator has not read the arbiter yet")
-	case s.Owners[slot.Of(string(stored.Gid))].Lost != 0 && (!replay || !byName(stored)):
+	case s.Owners[slot.Of(string(stored.Gid))].Lost != 0 && (!replay || !isRebuilt(stored)):
 		return nil
-	case !byName(stored):
+	case stored.IsRestored() && !stored.Phase.Finished(): // The repeat is compared with postings, so those must be complete.
+		return errors.New("its confirms are still in progress")
+	case !isRebuilt(stored):
 		postings, err := s.plan(ctx, stored, false)
 		if err != nil {
 			return err

@@ -213,3 +213,16 @@ func TestNoSettlementPostsBesideABranchWithAnotherPlan(t *testing.T) {
 		}
 	}
 }
+
+func TestAnOperatorsCommitPostsNoUncheckedRecordThatIsUnbalanced(t *testing.T) {
+	t.Parallel()
+	rebuilt := &txn.State{Gid: "g", Mode: txn.ModeTCC, Phase: txn.PhaseCommitted, Branches: []txn.Branch{{ID: "credit", Confirm: "lockstep://bank" + txn.SettlePath}}}
+	s, _ := withCreditInWest(rebuilt)
+	s.CheckCompletion = func(context.Context, *txn.State) error { return &txn.Error{Code: txn.CodeMismatch, Text: "unbalanced"} }
+	for phase, needsOperator := range map[txn.Phase]bool{txn.PhaseCommitted: false, txn.PhaseRunning: true, txn.PhaseAborted: true} {
+		_, err := s.Merge(t.Context(), rebuilt, &txn.State{Gid: "g", Mode: txn.ModeTCC, Phase: phase, Branches: []txn.Branch{credit, debit}})
+		if errors.Is(err, ErrManual) != needsOperator {
+			t.Errorf("the failed region has it %s: %v", phase, err)
+		}
+	}
+}

@@ -190,12 +190,18 @@ func (s *Settler) completeRecord(ctx context.Context, owner *txn.State, lost *re
 func (s *Settler) Merge(ctx context.Context, owner, lost *txn.State) (*txn.State, error) {
 	merged := owner.WithLost(lost)
 	addsBranches := slices.ContainsFunc(merged.Branches, func(b txn.Branch) bool { return !hasBranch(owner, string(b.ID)) })
-	if merged == lost || !addsBranches { // The owner has no request of its own, or nothing else is posted.
+	// An operator has committed some branches of a record that has never passed its own checks. The others may not balance.
+	isUnchecked := merged == lost && owner.Phase.Commit() && !lost.Phase.Commit() && lost.Mode == txn.ModeTCC
+	isMixed := merged != lost && addsBranches
+	if !isUnchecked && !isMixed {
 		return merged, nil
 	}
 	both := *lost
 	both.Branches = slices.Concat(lost.Branches, slices.DeleteFunc(slices.Clone(owner.Branches), func(b txn.Branch) bool { return hasBranch(lost, string(b.ID)) }))
 	err := s.CheckCompletion(ctx, &both)
+	if err == nil && owner.IsRestored() { // Its confirms may be pending, and nothing has compared its payloads with the record's.
+		err = s.CheckCompletion(ctx, merged)
+	}
 	if errors.As(err, new(*txn.Error)) {
 		err = fmt.Errorf("the failed region's record %w: %w", ErrManual, err)
 	}

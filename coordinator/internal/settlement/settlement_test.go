@@ -162,13 +162,18 @@ func TestARebuiltCommitGetsItsUnknownBranchesConfirmed(t *testing.T) {
 		"an operator's commit": {txn.PhasePrepared, txn.PhaseCommitted, txn.SettlePath, "try pinned, confirm pinned", 2},
 		"the owner aborted":    {txn.PhaseCommitting, txn.PhaseAborted, txn.SettlePath, "", 0},
 		"a client's repeat":    {txn.PhaseCommitting, txn.PhaseCommitted, "/confirm", "", 0},
+		"a restored commit":    {txn.PhaseCommitting, txn.PhaseCommitted, "/restored/confirm", "confirm pinned, confirm unregistered", 1},
 	} {
 		p := &participant{lastOp: map[string]string{}}
 		s := &Settler{Owners: &slot.Map{}, Invoker: p,
 			Table: registry.NewTable([]registry.Participant{{Name: "seats", Can: &registry.Capabilities{Tries: true}},
 				{Name: "credits", Can: &registry.Capabilities{Apply: true}}, {Name: "rooms", Can: &registry.Capabilities{Movable: true}}}),
 			Do: func(context.Context, engine.Request) (engine.Reply, error) {
-				return engine.Reply{State: txn.State{Phase: c.owner, Branches: []txn.Branch{{ID: "known", Confirm: "lockstep://seats" + c.address}}}}, nil
+				owner := txn.State{Phase: c.owner, Branches: []txn.Branch{{ID: "known", Confirm: "lockstep://seats" + c.address}}}
+				if strings.HasPrefix(c.address, "/restored") {
+					owner.Labels = map[string]string{txn.RestoredLabel: "true"}
+				}
+				return engine.Reply{State: owner}, nil
 			}}
 		manual, err := s.ConfirmUnknown(t.Context(), &txn.State{Gid: "g", Mode: txn.ModeTCC, Phase: c.original, Branches: []txn.Branch{
 			{ID: "known", Confirm: "lockstep://seats/book/confirm"},

@@ -23,7 +23,7 @@ func (s *Settler) ConfirmUnknown(ctx context.Context, original *txn.State) (manu
 		return nil, fmt.Errorf("read it at its owner: %w", err)
 	}
 	owner := &reply.State
-	if original.Mode != txn.ModeTCC || !owner.Phase.Commit() || len(owner.Branches) == 0 || !byName(owner) {
+	if original.Mode != txn.ModeTCC || !owner.Phase.Commit() || len(owner.Branches) == 0 || !isRebuilt(owner) {
 		return nil, nil
 	}
 	for i := range original.Branches {

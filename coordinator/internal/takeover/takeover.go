@@ -78,7 +78,7 @@ func (s *Service) WithCallbacks(c place.Config) place.Config {
 	c.Arrivals, c.Reached, c.CaughtUp, c.Unapplied = s.arrivals, s.reached, s.CaughtUp, s.unappliedIn
 	c.Cut, c.Noted, c.Decided, c.Ended, c.Close = s.cut, s.noted, s.DecidedPastSeal, s.endedAbroad, s.closeDivergences
 	c.Post, c.Cancel, c.End = s.completeCommit, s.cancelFrom, s.endTry
-	c.CheckEvidence, c.ListPartlyPosted = s.checkEvidence, s.ListPartlyPosted
+	c.CheckEvidence, c.AltersPostings, c.ListPartlyPosted = s.checkEvidence, s.altersPostings, s.ListPartlyPosted
 	return c
 }
 
@@ -91,7 +91,12 @@ func (s *Service) Settler() *settlement.Settler {
 
 // checkEvidence is place.Config.CheckEvidence.
 func (s *Service) checkEvidence(ctx context.Context, gid txn.Gid) error {
-	return s.Planner.CheckResolve(ctx, gid, false, s.Runner.Do)
+	return s.Planner.CheckEvidence(ctx, gid, s.Runner.Do)
+}
+
+// altersPostings is place.Config.AltersPostings.
+func (s *Service) altersPostings(ctx context.Context, record *txn.State) (bool, error) {
+	return s.Planner.AltersPostings(ctx, record)
 }
 
 // completionsTable has a row for each rebuilt commit that a repeat has completed.

@@ -159,6 +159,7 @@ type DoRequest struct {
 	//	*DoRequest_Resolve
 	//	*DoRequest_Returned
 	//	*DoRequest_Correct
+	//	*DoRequest_Restore
 	Event         isDoRequest_Event `protobuf_oneof:"event"`
 	Resent        bool              `protobuf:"varint,13,opt,name=resent,proto3" json:"resent,omitempty"`  // the engine's own repeat
 	Border        bool              `protobuf:"varint,14,opt,name=border,proto3" json:"border,omitempty"`  // it comes from another region: it may be handed on inside this one, once
@@ -335,6 +336,15 @@ func (x *DoRequest) GetCorrect() *Correct {
 	return nil
 }
 
+func (x *DoRequest) GetRestore() *Restore {
+	if x != nil {
+		if x, ok := x.Event.(*DoRequest_Restore); ok {
+			return x.Restore
+		}
+	}
+	return nil
+}
+
 func (x *DoRequest) GetResent() bool {
 	if x != nil {
 		return x.Resent
@@ -412,6 +422,10 @@ type DoRequest_Correct struct {
 	Correct *Correct `protobuf:"bytes,18,opt,name=correct,proto3,oneof"`
 }
 
+type DoRequest_Restore struct {
+	Restore *Restore `protobuf:"bytes,19,opt,name=restore,proto3,oneof"` // not a field of Resolve, because an older holder would ignore that and commit
+}
+
 func (*DoRequest_Prepare) isDoRequest_Event() {}
 
 func (*DoRequest_Register) isDoRequest_Event() {}
@@ -437,6 +451,8 @@ func (*DoRequest_Resolve) isDoRequest_Event() {}
 func (*DoRequest_Returned) isDoRequest_Event() {}
 
 func (*DoRequest_Correct) isDoRequest_Event() {}
+
+func (*DoRequest_Restore) isDoRequest_Event() {}
 
 type Empty struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -534,6 +550,59 @@ func (x *Resolve) GetByOperator() bool {
 	return false
 }
 
+// An operator's commit of a rebuilt transaction, with the branches that its participants have stored.
+type Restore struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Reason        string                 `protobuf:"bytes,1,opt,name=reason,proto3" json:"reason,omitempty"`
+	Branches      []*recordpb.Branch     `protobuf:"bytes,2,rep,name=branches,proto3" json:"branches,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Restore) Reset() {
+	*x = Restore{}
+	mi := &file_coordinator_peer_peerpb_peer_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Restore) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Restore) ProtoMessage() {}
+
+func (x *Restore) ProtoReflect() protoreflect.Message {
+	mi := &file_coordinator_peer_peerpb_peer_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Restore.ProtoReflect.Descriptor instead.
+func (*Restore) Descriptor() ([]byte, []int) {
+	return file_coordinator_peer_peerpb_peer_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *Restore) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *Restore) GetBranches() []*recordpb.Branch {
+	if x != nil {
+		return x.Branches
+	}
+	return nil
+}
+
 type Correct struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Addresses     map[string]string      `protobuf:"bytes,1,rep,name=addresses,proto3" json:"addresses,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // by branch id
@@ -543,7 +612,7 @@ type Correct struct {
 
 func (x *Correct) Reset() {
 	*x = Correct{}
-	mi := &file_coordinator_peer_peerpb_peer_proto_msgTypes[4]
+	mi := &file_coordinator_peer_peerpb_peer_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -555,7 +624,7 @@ func (x *Correct) String() string {
 func (*Correct) ProtoMessage() {}
 
 func (x *Correct) ProtoReflect() protoreflect.Message {
-	mi := &file_coordinator_peer_peerpb_peer_proto_msgTypes[4]
+	mi := &file_coordinator_peer_peerpb_peer_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -568,7 +637,7 @@ func (x *Correct) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Correct.ProtoReflect.Descriptor instead.
 func (*Correct) Descriptor() ([]byte, []int) {
-	return file_coordinator_peer_peerpb_peer_proto_rawDescGZIP(), []int{4}
+	return file_coordinator_peer_peerpb_peer_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Correct) GetAddresses() map[string]string {
@@ -588,7 +657,7 @@ type Register struct {
 
 func (x *Register) Reset() {
 	*x = Register{}
-	mi := &file_coordinator_peer_peerpb_peer_proto_msgTypes[5]
+	mi := &file_coordinator_peer_peerpb_peer_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -600,7 +669,7 @@ func (x *Register) String() string {
 func (*Register) ProtoMessage() {}
 
 func (x *Register) ProtoReflect() protoreflect.Message {
-	mi := &file_coordinator_peer_peerpb_peer_proto_msgTypes[5]
+	mi := &file_coordinator_peer_peerpb_peer_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -613,7 +682,7 @@ func (x *Register) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Register.ProtoReflect.Descriptor instead.
 func (*Register) Descriptor() ([]byte, []int) {
-	return file_coordinator_peer_peerpb_peer_proto_rawDescGZIP(), []int{5}
+	return file_coordinator_peer_peerpb_peer_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Register) GetMode() uint32 {
@@ -641,7 +710,7 @@ type EndWorkflow struct {
 
 func (x *EndWorkflow) Reset() {
 	*x = EndWorkflow{}
-	mi := &file_coordinator_peer_peerpb_peer_proto_msgTypes[6]
+	mi := &file_coordinator_peer_peerpb_peer_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -653,7 +722,7 @@ func (x *EndWorkflow) String() string {
 func (*EndWorkflow) ProtoMessage() {}
 
 func (x *EndWorkflow) ProtoReflect() protoreflect.Message {
-	mi := &file_coordinator_peer_peerpb_peer_proto_msgTypes[6]
+	mi := &file_coordinator_peer_peerpb_peer_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -666,7 +735,7 @@ func (x *EndWorkflow) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndWorkflow.ProtoReflect.Descriptor instead.
 func (*EndWorkflow) Descriptor() ([]byte, []int) {
-	return file_coordinator_peer_peerpb_peer_proto_rawDescGZIP(), []int{6}
+	return file_coordinator_peer_peerpb_peer_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *EndWorkflow) GetCommit() bool {
@@ -700,7 +769,7 @@ type Abort struct {
 
 func (x *Abort) Reset() {
 	*x = Abort{}
-	mi := &file_coordinator_peer_peerpb_peer_proto_msgTypes[7]
+	mi := &file_coordinator_peer_peerpb_peer_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -712,7 +781,7 @@ func (x *Abort) String() string {
 func (*Abort) ProtoMessage() {}
 
 func (x *Abort) ProtoReflect() protoreflect.Message {
-	mi := &file_coordinator_peer_peerpb_peer_proto_msgTypes[7]
+	mi := &file_coordinator_peer_peerpb_peer_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -725,7 +794,7 @@ func (x *Abort) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Abort.ProtoReflect.Descriptor instead.
 func (*Abort) Descriptor() ([]byte, []int) {
-	return file_coordinator_peer_peerpb_peer_proto_rawDescGZIP(), []int{7}
+	return file_coordinator_peer_peerpb_peer_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Abort) GetMode() uint32 {
@@ -754,7 +823,7 @@ type DoReply struct {
 
 func (x *DoReply) Reset() {
 	*x = DoReply{}
-	mi := &file_coordinator_peer_peerpb_peer_proto_msgTypes[8]
+	mi := &file_coordinator_peer_peerpb_peer_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -766,7 +835,7 @@ func (x *DoReply) String() string {
 func (*DoReply) ProtoMessage() {}
 
 func (x *DoReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordinator_peer_peerpb_peer_proto_msgTypes[8]
+	mi := &file_coordinator_peer_peerpb_peer_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -779,7 +848,7 @@ func (x *DoReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DoReply.ProtoReflect.Descriptor instead.
 func (*DoReply) Descriptor() ([]byte, []int) {
-	return file_coordinator_peer_peerpb_peer_proto_rawDescGZIP(), []int{8}
+	return file_coordinator_peer_peerpb_peer_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *DoReply) GetRecord() []byte {
@@ -825,7 +894,7 @@ type Error struct {
 
 func (x *Error) Reset() {
 	*x = Error{}
-	mi := &file_coordinator_peer_peerpb_peer_proto_msgTypes[9]
+	mi := &file_coordinator_peer_peerpb_peer_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -837,7 +906,7 @@ func (x *Error) String() string {
 func (*Error) ProtoMessage() {}
 
 func (x *Error) ProtoReflect() protoreflect.Message {
-	mi := &file_coordinator_peer_peerpb_peer_proto_msgTypes[9]
+	mi := &file_coordinator_peer_peerpb_peer_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -850,7 +919,7 @@ func (x *Error) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Error.ProtoReflect.Descriptor instead.
 func (*Error) Descriptor() ([]byte, []int) {
-	return file_coordinator_peer_peerpb_peer_proto_rawDescGZIP(), []int{9}
+	return file_coordinator_peer_peerpb_peer_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Error) GetKind() uint32 {
@@ -927,7 +996,7 @@ type ListRequest struct {
 
 func (x *ListRequest) Reset() {
 	*x = ListRequest{}
-	mi := &file_coordinator_peer_peerpb_peer_proto_msgTypes[10]
+	mi := &file_coordinator_peer_peerpb_peer_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -939,7 +1008,7 @@ func (x *ListRequest) String() string {
 func (*ListRequest) ProtoMessage() {}
 
 func (x *ListRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordinator_peer_peerpb_peer_proto_msgTypes[10]
+	mi := &file_coordinator_peer_peerpb_peer_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -952,7 +1021,7 @@ func (x *ListRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRequest.ProtoReflect.Descriptor instead.
 func (*ListRequest) Descriptor() ([]byte, []int) {
-	return file_coordinator_peer_peerpb_peer_proto_rawDescGZIP(), []int{10}
+	return file_coordinator_peer_peerpb_peer_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ListRequest) GetPhases() []uint32 {
@@ -1077,7 +1146,7 @@ type ListReply struct {
 
 func (x *ListReply) Reset() {
 	*x = ListReply{}
-	mi := &file_coordinator_peer_peerpb_peer_proto_msgTypes[11]
+	mi := &file_coordinator_peer_peerpb_peer_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1089,7 +1158,7 @@ func (x *ListReply) String() string {
 func (*ListReply) ProtoMessage() {}
 
 func (x *ListReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordinator_peer_peerpb_peer_proto_msgTypes[11]
+	mi := &file_coordinator_peer_peerpb_peer_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1102,7 +1171,7 @@ func (x *ListReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListReply.ProtoReflect.Descriptor instead.
 func (*ListReply) Descriptor() ([]byte, []int) {
-	return file_coordinator_peer_peerpb_peer_proto_rawDescGZIP(), []int{11}
+	return file_coordinator_peer_peerpb_peer_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ListReply) GetRecords() [][]byte {
@@ -1129,7 +1198,7 @@ type Retries struct {
 
 func (x *Retries) Reset() {
 	*x = Retries{}
-	mi := &file_coordinator_peer_peerpb_peer_proto_msgTypes[12]
+	mi := &file_coordinator_peer_peerpb_peer_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1141,7 +1210,7 @@ func (x *Retries) String() string {
 func (*Retries) ProtoMessage() {}
 
 func (x *Retries) ProtoReflect() protoreflect.Message {
-	mi := &file_coordinator_peer_peerpb_peer_proto_msgTypes[12]
+	mi := &file_coordinator_peer_peerpb_peer_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1154,7 +1223,7 @@ func (x *Retries) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Retries.ProtoReflect.Descriptor instead.
 func (*Retries) Descriptor() ([]byte, []int) {
-	return file_coordinator_peer_peerpb_peer_proto_rawDescGZIP(), []int{12}
+	return file_coordinator_peer_peerpb_peer_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Retries) GetNextAt() []int64 {
@@ -1183,7 +1252,7 @@ const file_coordinator_peer_peerpb_peer_proto_rawDesc = "" +
 	" \x01(\fR\achecked\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x9a\x06\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xd1\x06\n" +
 	"\tDoRequest\x12\x10\n" +
 	"\x03gid\x18\x01 \x01(\tR\x03gid\x12\x12\n" +
 	"\x04want\x18\x02 \x01(\rR\x04want\x122\n" +
@@ -1200,7 +1269,8 @@ const file_coordinator_peer_peerpb_peer_proto_rawDesc = "" +
 	"\x05adopt\x18\f \x01(\fH\x00R\x05adopt\x125\n" +
 	"\aresolve\x18\x0f \x01(\v2\x19.lockstep.peer.v1.ResolveH\x00R\aresolve\x12\x1c\n" +
 	"\breturned\x18\x10 \x01(\fH\x00R\breturned\x125\n" +
-	"\acorrect\x18\x12 \x01(\v2\x19.lockstep.peer.v1.CorrectH\x00R\acorrect\x12\x16\n" +
+	"\acorrect\x18\x12 \x01(\v2\x19.lockstep.peer.v1.CorrectH\x00R\acorrect\x125\n" +
+	"\arestore\x18\x13 \x01(\v2\x19.lockstep.peer.v1.RestoreH\x00R\arestore\x12\x16\n" +
 	"\x06resent\x18\r \x01(\bR\x06resent\x12\x16\n" +
 	"\x06border\x18\x0e \x01(\bR\x06border\x12\x18\n" +
 	"\atenants\x18\x11 \x01(\tR\atenantsB\a\n" +
@@ -1210,7 +1280,10 @@ const file_coordinator_peer_peerpb_peer_proto_rawDesc = "" +
 	"\x06commit\x18\x01 \x01(\bR\x06commit\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x1f\n" +
 	"\vby_operator\x18\x03 \x01(\bR\n" +
-	"byOperator\"\x8f\x01\n" +
+	"byOperator\"Y\n" +
+	"\aRestore\x12\x16\n" +
+	"\x06reason\x18\x01 \x01(\tR\x06reason\x126\n" +
+	"\bbranches\x18\x02 \x03(\v2\x1a.lockstep.record.v1.BranchR\bbranches\"\x8f\x01\n" +
 	"\aCorrect\x12F\n" +
 	"\taddresses\x18\x01 \x03(\v2(.lockstep.peer.v1.Correct.AddressesEntryR\taddresses\x1a<\n" +
 	"\x0eAddressesEntry\x12\x10\n" +
@@ -1285,58 +1358,61 @@ func file_coordinator_peer_peerpb_peer_proto_rawDescGZIP() []byte {
 	return file_coordinator_peer_peerpb_peer_proto_rawDescData
 }
 
-var file_coordinator_peer_peerpb_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
+var file_coordinator_peer_peerpb_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 17)
 var file_coordinator_peer_peerpb_peer_proto_goTypes = []any{
 	(*Spec)(nil),                  // 0: lockstep.peer.v1.Spec
 	(*DoRequest)(nil),             // 1: lockstep.peer.v1.DoRequest
 	(*Empty)(nil),                 // 2: lockstep.peer.v1.Empty
 	(*Resolve)(nil),               // 3: lockstep.peer.v1.Resolve
-	(*Correct)(nil),               // 4: lockstep.peer.v1.Correct
-	(*Register)(nil),              // 5: lockstep.peer.v1.Register
-	(*EndWorkflow)(nil),           // 6: lockstep.peer.v1.EndWorkflow
-	(*Abort)(nil),                 // 7: lockstep.peer.v1.Abort
-	(*DoReply)(nil),               // 8: lockstep.peer.v1.DoReply
-	(*Error)(nil),                 // 9: lockstep.peer.v1.Error
-	(*ListRequest)(nil),           // 10: lockstep.peer.v1.ListRequest
-	(*ListReply)(nil),             // 11: lockstep.peer.v1.ListReply
-	(*Retries)(nil),               // 12: lockstep.peer.v1.Retries
-	nil,                           // 13: lockstep.peer.v1.Spec.LabelsEntry
-	nil,                           // 14: lockstep.peer.v1.Correct.AddressesEntry
-	nil,                           // 15: lockstep.peer.v1.ListRequest.LabelsEntry
-	(*recordpb.Options)(nil),      // 16: lockstep.record.v1.Options
-	(*recordpb.Branch)(nil),       // 17: lockstep.record.v1.Branch
-	(*recordpb.WorkflowStep)(nil), // 18: lockstep.record.v1.WorkflowStep
+	(*Restore)(nil),               // 4: lockstep.peer.v1.Restore
+	(*Correct)(nil),               // 5: lockstep.peer.v1.Correct
+	(*Register)(nil),              // 6: lockstep.peer.v1.Register
+	(*EndWorkflow)(nil),           // 7: lockstep.peer.v1.EndWorkflow
+	(*Abort)(nil),                 // 8: lockstep.peer.v1.Abort
+	(*DoReply)(nil),               // 9: lockstep.peer.v1.DoReply
+	(*Error)(nil),                 // 10: lockstep.peer.v1.Error
+	(*ListRequest)(nil),           // 11: lockstep.peer.v1.ListRequest
+	(*ListReply)(nil),             // 12: lockstep.peer.v1.ListReply
+	(*Retries)(nil),               // 13: lockstep.peer.v1.Retries
+	nil,                           // 14: lockstep.peer.v1.Spec.LabelsEntry
+	nil,                           // 15: lockstep.peer.v1.Correct.AddressesEntry
+	nil,                           // 16: lockstep.peer.v1.ListRequest.LabelsEntry
+	(*recordpb.Options)(nil),      // 17: lockstep.record.v1.Options
+	(*recordpb.Branch)(nil),       // 18: lockstep.record.v1.Branch
+	(*recordpb.WorkflowStep)(nil), // 19: lockstep.record.v1.WorkflowStep
 }
 var file_coordinator_peer_peerpb_peer_proto_depIdxs = []int32{
-	16, // 0: lockstep.peer.v1.Spec.options:type_name -> lockstep.record.v1.Options
-	17, // 1: lockstep.peer.v1.Spec.branches:type_name -> lockstep.record.v1.Branch
-	13, // 2: lockstep.peer.v1.Spec.labels:type_name -> lockstep.peer.v1.Spec.LabelsEntry
+	17, // 0: lockstep.peer.v1.Spec.options:type_name -> lockstep.record.v1.Options
+	18, // 1: lockstep.peer.v1.Spec.branches:type_name -> lockstep.record.v1.Branch
+	14, // 2: lockstep.peer.v1.Spec.labels:type_name -> lockstep.peer.v1.Spec.LabelsEntry
 	0,  // 3: lockstep.peer.v1.DoRequest.prepare:type_name -> lockstep.peer.v1.Spec
-	5,  // 4: lockstep.peer.v1.DoRequest.register:type_name -> lockstep.peer.v1.Register
-	18, // 5: lockstep.peer.v1.DoRequest.register_step:type_name -> lockstep.record.v1.WorkflowStep
+	6,  // 4: lockstep.peer.v1.DoRequest.register:type_name -> lockstep.peer.v1.Register
+	19, // 5: lockstep.peer.v1.DoRequest.register_step:type_name -> lockstep.record.v1.WorkflowStep
 	0,  // 6: lockstep.peer.v1.DoRequest.submit:type_name -> lockstep.peer.v1.Spec
 	0,  // 7: lockstep.peer.v1.DoRequest.execute:type_name -> lockstep.peer.v1.Spec
-	6,  // 8: lockstep.peer.v1.DoRequest.end_workflow:type_name -> lockstep.peer.v1.EndWorkflow
-	7,  // 9: lockstep.peer.v1.DoRequest.abort:type_name -> lockstep.peer.v1.Abort
+	7,  // 8: lockstep.peer.v1.DoRequest.end_workflow:type_name -> lockstep.peer.v1.EndWorkflow
+	8,  // 9: lockstep.peer.v1.DoRequest.abort:type_name -> lockstep.peer.v1.Abort
 	2,  // 10: lockstep.peer.v1.DoRequest.stop:type_name -> lockstep.peer.v1.Empty
 	2,  // 11: lockstep.peer.v1.DoRequest.retry:type_name -> lockstep.peer.v1.Empty
 	3,  // 12: lockstep.peer.v1.DoRequest.resolve:type_name -> lockstep.peer.v1.Resolve
-	4,  // 13: lockstep.peer.v1.DoRequest.correct:type_name -> lockstep.peer.v1.Correct
-	14, // 14: lockstep.peer.v1.Correct.addresses:type_name -> lockstep.peer.v1.Correct.AddressesEntry
-	17, // 15: lockstep.peer.v1.Register.branch:type_name -> lockstep.record.v1.Branch
-	9,  // 16: lockstep.peer.v1.DoReply.error:type_name -> lockstep.peer.v1.Error
-	12, // 17: lockstep.peer.v1.DoReply.retries:type_name -> lockstep.peer.v1.Retries
-	15, // 18: lockstep.peer.v1.ListRequest.labels:type_name -> lockstep.peer.v1.ListRequest.LabelsEntry
-	12, // 19: lockstep.peer.v1.ListReply.retries:type_name -> lockstep.peer.v1.Retries
-	1,  // 20: lockstep.peer.v1.Peer.Do:input_type -> lockstep.peer.v1.DoRequest
-	10, // 21: lockstep.peer.v1.Peer.ListLive:input_type -> lockstep.peer.v1.ListRequest
-	8,  // 22: lockstep.peer.v1.Peer.Do:output_type -> lockstep.peer.v1.DoReply
-	11, // 23: lockstep.peer.v1.Peer.ListLive:output_type -> lockstep.peer.v1.ListReply
-	22, // [22:24] is the sub-list for method output_type
-	20, // [20:22] is the sub-list for method input_type
-	20, // [20:20] is the sub-list for extension type_name
-	20, // [20:20] is the sub-list for extension extendee
-	0,  // [0:20] is the sub-list for field type_name
+	5,  // 13: lockstep.peer.v1.DoRequest.correct:type_name -> lockstep.peer.v1.Correct
+	4,  // 14: lockstep.peer.v1.DoRequest.restore:type_name -> lockstep.peer.v1.Restore
+	18, // 15: lockstep.peer.v1.Restore.branches:type_name -> lockstep.record.v1.Branch
+	15, // 16: lockstep.peer.v1.Correct.addresses:type_name -> lockstep.peer.v1.Correct.AddressesEntry
+	18, // 17: lockstep.peer.v1.Register.branch:type_name -> lockstep.record.v1.Branch
+	10, // 18: lockstep.peer.v1.DoReply.error:type_name -> lockstep.peer.v1.Error
+	13, // 19: lockstep.peer.v1.DoReply.retries:type_name -> lockstep.peer.v1.Retries
+	16, // 20: lockstep.peer.v1.ListRequest.labels:type_name -> lockstep.peer.v1.ListRequest.LabelsEntry
+	13, // 21: lockstep.peer.v1.ListReply.retries:type_name -> lockstep.peer.v1.Retries
+	1,  // 22: lockstep.peer.v1.Peer.Do:input_type -> lockstep.peer.v1.DoRequest
+	11, // 23: lockstep.peer.v1.Peer.ListLive:input_type -> lockstep.peer.v1.ListRequest
+	9,  // 24: lockstep.peer.v1.Peer.Do:output_type -> lockstep.peer.v1.DoReply
+	12, // 25: lockstep.peer.v1.Peer.ListLive:output_type -> lockstep.peer.v1.ListReply
+	24, // [24:26] is the sub-list for method output_type
+	22, // [22:24] is the sub-list for method input_type
+	22, // [22:22] is the sub-list for extension type_name
+	22, // [22:22] is the sub-list for extension extendee
+	0,  // [0:22] is the sub-list for field type_name
 }
 
 func init() { file_coordinator_peer_peerpb_peer_proto_init() }
@@ -1358,6 +1434,7 @@ func file_coordinator_peer_peerpb_peer_proto_init() {
 		(*DoRequest_Resolve)(nil),
 		(*DoRequest_Returned)(nil),
 		(*DoRequest_Correct)(nil),
+		(*DoRequest_Restore)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -1365,7 +1442,7 @@ func file_coordinator_peer_peerpb_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_coordinator_peer_peerpb_peer_proto_rawDesc), len(file_coordinator_peer_peerpb_peer_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   16,
+			NumMessages:   17,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
