@@ -1,6 +1,6 @@
 # Lockstep. `make help` lists what there is; `make demo` is the place to start.
 #
-# Everything is built from this checkout with the Go toolchain. `make test` additionally brings up real servers (see
+# Everything is built from this checkout with the Go toolchain. `make test-servers` also brings up real servers (see
 # deploy/dev/devctl) in a directory of their own and takes them down again, also on Ctrl-C.
 
 SHELL := /bin/bash
@@ -22,11 +22,13 @@ RELEASES += c314f9d29c85ba758b023ebbf35f957e75b4b32b
 RELEASES += d809313205d3ba396190b1a6dcc36319bdcd47c9
 RELEASES += 9021b94de17fc2f8180f16b7221b199e06e911bf
 GATES := $(GO) run ./deploy/dev/internal/gates
+# Runs the command after its first argument, and prints how long that took.
+STAGE := deploy/dev/stage.sh
 FUZZTIME ?= 20s
 DIR ?= .dev
 VERSION := $(shell git describe --tags --always --dirty 2>/dev/null || echo unknown)
 
-FIRST_TARGETS := demo build unit test chaos help
+FIRST_TARGETS := demo build test test-servers chaos help
 
 .PHONY: help
 help: ## show this list
@@ -94,7 +96,7 @@ lint: ## gofmt and go vet on all Go files, golangci-lint on those added after BA
 	$(GATES) lint --baseline $(BASELINE)
 
 .PHONY: compat
-compat: test-programs ## fail on changes to the Go or Java API, protobuf, commands or flags that break users of RELEASES
+compat: test-programs ## fail on changes to the libraries, protobuf, HTTP APIs, commands or flags that break users of RELEASES
 	$(GATES) compat --bin $(TEST_BIN) $(RELEASES)
 
 ## Testing
@@ -105,26 +107,25 @@ TEST_BIN := $(CURDIR)/bin/test
 # The tests spend much of their time waiting, so more of them run at once than two cores could keep busy.
 # GOGC trades memory for less time spent on garbage collection in the many small processes.
 lint compat test-programs dtm-server devctl: export GOGC = 400
-GOTEST = GOGC=300 LOCKSTEP_TEST_BIN=$(TEST_BIN) $(GO) test -vet=off -count 1 -p 2 -parallel 3 -timeout 30m $(TESTFLAGS)
+GOTEST = env GOGC=300 LOCKSTEP_TEST_BIN=$(TEST_BIN) $(GO) test -vet=off -count 1 -p 2 -parallel 3 -timeout 30m $(TESTFLAGS)
 # Linking is a seventh of the tests' CPU time, and Go skips it for a test binary that was kept and is up to date.
 keep = -ldflags '-s -w' -o $(TEST_BIN)/$(1)/
 # The binaries are named after their packages, so those that share a name cannot be kept.
 NAMESAKES = $(shell $(GO) list -find -tags servers ./... | awk -F/ '{n[$$NF]++; all[$$NF] = all[$$NF] " " $$0} END {for (name in n) if (n[name] > 1) print all[name]}')
 # SQLite is C translated to Go. Instrumenting it makes it many times slower and checks none of our code.
-RACETEST = CGO_ENABLED=1 $(GOTEST) -race -gcflags 'modernc.org/...=-race=false'
+RACETEST = env CGO_ENABLED=1 $(GOTEST) -race -gcflags 'modernc.org/...=-race=false'
 # The packages whose concurrency matters most.
 RACE := ./coordinator/engine/... ./participants/... ./coordinator/txn/... ./coordinator/store/... ./coordinator/invoke/... ./coordinator/dtmwire/...
-# Those of them that share memory between goroutines on the payment path. make test uses the race detector only for these.
+# Those of them that share memory between goroutines on the payment path. make test-servers uses the race detector only for these.
 QUICK_RACE := ./coordinator/engine ./participants/internal/payments/balance ./participants/branch ./coordinator/invoke
 # Their long sequential tests, which the race detector would only slow down.
 NORACE := TestNothingIsDecidedTwiceOrLost|TestALostRegionLeavesNothingHalfCommitted|TestEachRuleBites
-NORACE_PACKAGES = $(sort $(dir $(shell grep -rlwE 'func ($(NORACE))' $(QUICK_RACE))))
 # The tests that only make test-full runs, as a pattern for -skip.
 LONG = $(shell sed -nE '/^Test/{s,/,$$/^,g;s,.*,^&$$,p;}' deploy/dev/long-tests.txt | paste -sd '|')
 QUICK = -tags servers -short -skip '$(LONG)'
 # The tests create and drop hundreds of databases, which is much faster in memory. That needs 8 GB that may hold programs.
 IN_MEMORY = $(shell findmnt -nbo AVAIL,OPTIONS /dev/shm 2>/dev/null | awk '$$1 > 8e9 && !/noexec/ {print "/dev/shm"; exit}')
-test test-full test-changed test-databases: export TMPDIR ?= $(or $(IN_MEMORY),/tmp)
+test test-servers test-full test-changed test-databases: export TMPDIR ?= $(or $(IN_MEMORY),/tmp)
 # make unit leaves out whole deployments, the chaos suite and the benchmarks.
 SYSTEM := ./coordinator/e2e ./coordinator/demo ./coordinator/internal/dev ./coordinator/bench/... ./chaos/...
 # All packages except those given. The slowest come first, so that no long package runs alone at the end.
@@ -143,29 +144,73 @@ dtm-server:
 unit: test-programs ## the quick tests; they need only Go
 	@$(GOTEST) -short -skip '$(LONG)' $(call except,$(SYSTEM))
 
-.PHONY: test test-full
-test: ## the first step of CI: lint, compat, and the tests on real servers; first lists what it installs and starts
-test-full: ## make test, plus mutants, DTM under chaos, Spin and the long server matrices
-test test-full: devctl
+# The packages that make test runs without the tag "servers". Their tests need no program but Go.
+# The slowest come first, so that no long package runs alone at the end.
+CORE_PATTERNS := ./participants/internal/payments/core ./participants/internal/payments ./coordinator/server ./participants/replicated
+CORE_PATTERNS += ./coordinator/engine ./chaos/drift ./participants/... ./coordinator/... ./region/reconcile/... ./region/failover/...
+CORE_PATTERNS += ./region/applier ./region/place ./region/posting ./region/survival
+NOT_CORE := ./coordinator/e2e ./coordinator/demo ./coordinator/bench/... ./coordinator/internal/dev ./coordinator/internal/evaluation
+NOT_CORE += ./coordinator/dtmimport ./participants/barrier/redisbarrier
+with_tests = $(shell $(GO) list -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' $(1))
+directories = $(patsubst $(shell $(GO) list -m)/%,./%,$(1))
+CORE = $(filter-out $(call with_tests,$(NOT_CORE)),$(call with_tests,$(CORE_PATTERNS)))
+# Those of them that also have tests on real servers.
+CORE_ON_SERVERS = $(filter $(call directories,$(CORE)),$(shell grep -rlE '^//go:build.*servers' --include '*_test.go' ./chaos ./coordinator ./participants ./region | xargs dirname | sort -u))
+FAILOVER_TEST := TestTwoRegionsFailOverWithoutAnOperator
+
+.PHONY: test
+test: ## the coordinator, DTM's protocol, the Go SDKs, the sidecar, payments, drift and a failover; needs only Go
+	@$(STAGE) "1 of 3: build the programs" $(MAKE) --no-print-directory -s test-programs
+	@$(STAGE) "2 of 3: test $(words $(CORE)) packages on embedded servers" $(MAKE) --no-print-directory core-tests
+	@$(STAGE) "3 of 3: fail a region over without an operator" $(GOTEST) -run '^$(FAILOVER_TEST)$$' ./coordinator/internal/dev
+	@echo "make test has passed. For the rest, on real servers that it installs as root, run: make test-servers"
+
+.PHONY: core-tests
+core-tests:
+	@$(GOTEST) $(call keep,core) -short -skip '$(LONG)' $(filter-out $(NAMESAKES),$(CORE))
+	@$(GOTEST) -short -skip '$(LONG)' $(filter $(NAMESAKES),$(CORE))
+
+.PHONY: test-servers test-full
+test-servers: ## what make test leaves out: lint, compat, upgrades and the tests on real servers; first lists what it installs and starts
+test-full: ## make test and make test-servers, plus mutants, DTM under chaos, Spin and the long server matrices
+test-servers test-full: devctl
 	@echo "make $@: lint and compatibility checks, then the tests with these servers:"
 	@bin/devctl plan
-	@bin/devctl run -- $(MAKE) --no-print-directory -j1 lint compat test-clients $(if $(filter test,$@),with-servers,java-with-servers with-servers-full)
+	@bin/devctl run -- $(MAKE) --no-print-directory -j1 checks $(if $(filter test-servers,$@),with-servers,java-with-servers with-servers-full)
 
-# These two need the servers' LOCKSTEP_TEST_* variables. In with-servers each test runs once.
+# These share participants/java/target, so they run in turn.
+.PHONY: checks
+checks:
+	@$(STAGE) "lint" $(MAKE) --no-print-directory lint
+	@$(STAGE) "compatibility with the releases" $(MAKE) --no-print-directory compat
+	@$(STAGE) "Python and TypeScript clients" $(MAKE) --no-print-directory test-clients
+
+# These two need the servers' LOCKSTEP_TEST_* variables. with-servers repeats a test of make test only under the race detector, or on another database.
 # The deployments of coordinator/e2e run alone. Beside another package they get too little CPU time to keep their leases and deadlines.
 .PHONY: with-servers with-servers-full
 with-servers with-servers-full changed-with-servers: export LOCKSTEP_TEST_RELEASE_BINS = $(shell $(GATES) releases $(RELEASES))
 with-servers: test-programs dtm-server
-	@$(MAKE) --no-print-directory -j2 --output-sync=line -o test-programs java-with-servers race-with-servers
-	@$(GOTEST) $(call keep,plain) $(QUICK) ./coordinator/e2e
-	@$(GOTEST) $(call keep,plain) $(QUICK) $(call except,$(QUICK_RACE) ./coordinator/e2e $(NAMESAKES),-tags servers)
-	@$(GOTEST) $(QUICK) $(NAMESAKES)
+	@$(STAGE) "Java, and the race detector" $(MAKE) --no-print-directory -j2 --output-sync=line -o test-programs java-with-servers race-with-servers
+	@$(STAGE) "the packages of make test on real servers" $(MAKE) --no-print-directory core-with-servers
+	@$(STAGE) "end-to-end tests" $(GOTEST) $(call keep,plain) $(QUICK) ./coordinator/e2e
+	@$(STAGE) "all other packages" $(MAKE) --no-print-directory others-with-servers
 
 # This runs beside the Java tests, which use only one core.
 .PHONY: race-with-servers
 race-with-servers: test-programs
 	@$(RACETEST) $(call keep,race) -tags servers -short -skip '^($(NORACE))$$|$(LONG)' $(QUICK_RACE)
-	@$(GOTEST) $(call keep,plain) $(QUICK) -run '^($(NORACE))$$' $(NORACE_PACKAGES)
+
+SERVERTESTS = $(GO) run ./deploy/dev/internal/servertests
+.PHONY: core-with-servers others-with-servers
+core-with-servers: PACKAGES = $(filter-out $(QUICK_RACE),$(CORE_ON_SERVERS))
+core-with-servers:
+	@run=$$($(SERVERTESTS) run $(PACKAGES)); skip=$$($(SERVERTESTS) skip $(PACKAGES)); \
+	$(GOTEST) -tags servers -short -run "$$run" -skip "$$skip"'|$(LONG)' $(PACKAGES)
+
+others-with-servers: OTHERS = $(filter-out $(CORE),$(call except,./coordinator/e2e,-tags servers))
+others-with-servers:
+	@$(GOTEST) $(call keep,plain) -tags servers -short -skip '^$(FAILOVER_TEST)$$|$(LONG)' $(filter-out $(NAMESAKES),$(OTHERS))
+	@$(GOTEST) $(QUICK) $(filter $(NAMESAKES),$(OTHERS))
 
 # coordinator/e2e runs in two halves of similar length, because on slow cores the whole package outlasts the limit that detects a hang.
 with-servers-full: test-programs dtm-server

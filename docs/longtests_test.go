@@ -22,7 +22,7 @@ func TestEachLongTestExistsOnceAndBacksNoGuarantee(t *testing.T) {
 			t.Errorf("%d tests are named %s", n, name)
 		}
 		if strings.Contains(guarantees, "`"+name+"`") {
-			t.Errorf("reference/guarantees.md names %s, so make test must run it", name)
+			t.Errorf("reference/guarantees.md names %s, so CI must run it", name)
 		}
 	}
 }

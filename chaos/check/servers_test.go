@@ -45,7 +45,7 @@ func TestABookHasItsRegionsBarrierAlone(t *testing.T) {
 	for _, variable := range []string{"LOCKSTEP_TEST_POSTGRES_URL", "LOCKSTEP_TEST_MYSQL_URL"} {
 		server := os.Getenv(variable)
 		if server == "" {
-			t.Fatalf("%s is not set: run the tests with make test, which starts the servers", variable)
+			t.Fatalf("%s is not set: run the tests with make test-servers, which starts the servers", variable)
 		}
 		t.Run(variable, func(t *testing.T) {
 			name := "check_" + strings.ToLower(crand.Text()[:10])

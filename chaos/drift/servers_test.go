@@ -22,7 +22,7 @@ func newDatabase(t *testing.T, variable string) string {
 	t.Helper()
 	raw := os.Getenv(variable)
 	if raw == "" {
-		t.Fatalf("%s is not set: `make test` sets it, or `make up` and then the file .dev/env", variable)
+		t.Fatalf("%s is not set: `make test-servers` sets it, or `make up` and then the file .dev/env", variable)
 	}
 	db, _, err := sqldb.Open(t.Context(), raw)
 	if err != nil {

@@ -7,5 +7,5 @@
 //
 // survive.pml models lockstep serve --survive region. Each of its mutants must violate a named property.
 //
-// The test needs Spin and a C compiler, which make test installs; -spec.all searches the larger worlds too (minutes, 1 GiB).
+// The test needs Spin and a C compiler, which make test-servers installs; -spec.all searches the larger worlds too (minutes, 1 GiB).
 package spec

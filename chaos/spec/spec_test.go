@@ -61,7 +61,7 @@ func searchAll(t *testing.T, file string, worlds []world) {
 	}
 	for _, tool := range []string{"spin", "cc"} {
 		if _, err := exec.LookPath(tool); err != nil {
-			t.Fatalf("%s is missing: run the tests with make test, which installs it (%v)", tool, err)
+			t.Fatalf("%s is missing: run the tests with make test-servers, which installs it (%v)", tool, err)
 		}
 	}
 	model, err := filepath.Abs(file)

@@ -29,12 +29,12 @@ const memberTTL = 2 * time.Second
 
 var takeoverMax = flag.Float64("takeover.max", 0, "for make bench-takeover: the longest allowed takeover, as a multiple of the member TTL")
 
-// need reads a variable that make test sets.
+// need reads a variable that make test-servers sets.
 func need(t *testing.T, name string) string {
 	t.Helper()
 	v := os.Getenv(name)
 	if v == "" {
-		t.Fatalf("%s is not set: these tests need real servers; run them with: make test", name)
+		t.Fatalf("%s is not set: these tests need real servers; run them with: make test-servers", name)
 	}
 	return v
 }

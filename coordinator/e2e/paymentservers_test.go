@@ -19,7 +19,7 @@ func freshDatabase(t *testing.T, variable string) string {
 	server := os.Getenv(variable)
 	u, err := url.Parse(server)
 	if err != nil || server == "" {
-		t.Fatalf("%s is not set: run the tests with make test, which starts the servers", variable)
+		t.Fatalf("%s is not set: run the tests with make test-servers, which starts the servers", variable)
 	}
 	ctx := context.Background()
 	name := "payments_" + strings.ToLower(rand.Text()[:12])

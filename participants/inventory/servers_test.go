@@ -33,7 +33,7 @@ func freshDatabase(t *testing.T, env, create, drop string, into func(u *url.URL,
 	address := os.Getenv(env)
 	u, err := url.Parse(address)
 	if address == "" || err != nil {
-		t.Fatalf("%s is not set: run the tests with make test, which starts the servers (%v)", env, err)
+		t.Fatalf("%s is not set: run the tests with make test-servers, which starts the servers (%v)", env, err)
 	}
 	db, _, err := sqldb.Open(t.Context(), address)
 	if err != nil {

@@ -24,7 +24,7 @@ func env(t testing.TB, name string) string {
 	t.Helper()
 	v := os.Getenv(name)
 	if v == "" {
-		t.Fatalf("%s is not set: run the tests with make test, which starts the servers", name)
+		t.Fatalf("%s is not set: run the tests with make test-servers, which starts the servers", name)
 	}
 	return v
 }

@@ -13,7 +13,7 @@ func TestMigrateAddsAColumnOnceOnServers(t *testing.T) {
 	for _, variable := range []string{"LOCKSTEP_TEST_POSTGRES_URL", "LOCKSTEP_TEST_MYSQL_URL"} {
 		address := os.Getenv(variable)
 		if address == "" {
-			t.Fatalf("%s is not set: run the tests with make test, which starts the servers", variable)
+			t.Fatalf("%s is not set: run the tests with make test-servers, which starts the servers", variable)
 		}
 		addsAColumn(t, address)
 	}
@@ -24,7 +24,7 @@ func TestAReadSeesOneState(t *testing.T) {
 	for _, variable := range []string{"LOCKSTEP_TEST_POSTGRES_URL", "LOCKSTEP_TEST_MYSQL_URL"} {
 		address := os.Getenv(variable)
 		if address == "" {
-			t.Fatalf("%s is not set: run the tests with make test, which starts the servers", variable)
+			t.Fatalf("%s is not set: run the tests with make test-servers, which starts the servers", variable)
 		}
 		ctx := t.Context()
 		db, d, err := sqldb.Open(ctx, address)

@@ -53,7 +53,7 @@ func newDatabase(t testing.TB, variable string) string {
 	t.Helper()
 	raw := os.Getenv(variable)
 	if raw == "" {
-		t.Fatalf("%s is not set: `make test` sets it, or `make up` and then the file .dev/env", variable)
+		t.Fatalf("%s is not set: `make test-servers` sets it, or `make up` and then the file .dev/env", variable)
 	}
 	db := server(t, raw)
 	name := "journal_test_" + strings.ToLower(rand.Text()[:12])

@@ -18,7 +18,7 @@ func init() {
 	brokersOf["kafka"] = func(t testing.TB) []string {
 		addr := os.Getenv("LOCKSTEP_TEST_KAFKA_URL")
 		if addr == "" {
-			t.Fatal("LOCKSTEP_TEST_KAFKA_URL is not set: run the tests with make test, which starts the servers")
+			t.Fatal("LOCKSTEP_TEST_KAFKA_URL is not set: run the tests with make test-servers, which starts the servers")
 		}
 		return strings.Split(addr, ",")
 	}
@@ -32,7 +32,7 @@ func newDatabase(t testing.TB, variable string) string {
 	raw := os.Getenv(variable)
 	u, err := url.Parse(raw)
 	if raw == "" || err != nil {
-		t.Fatalf("%s is not set: run the tests with make test, which starts the servers", variable)
+		t.Fatalf("%s is not set: run the tests with make test-servers, which starts the servers", variable)
 	}
 	driver, dsn := "pgx", raw
 	if !strings.HasPrefix(raw, "postgres") {

@@ -24,7 +24,7 @@ import (
 func newDatabase(t *testing.T, variable string) (name, admin, user string) {
 	base := os.Getenv(variable)
 	if base == "" {
-		t.Fatal(variable, "is not set; run make test")
+		t.Fatal(variable, "is not set; run make test-servers")
 	}
 	name = "b" + strings.ToLower(rand.Text())
 	password := " IDENTIFIED BY "

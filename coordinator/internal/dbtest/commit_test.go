@@ -19,7 +19,7 @@ import (
 	"github.com/lockstep-tx/lockstep/region/sqlconn"
 )
 
-// This file commits transactions at each kind of participant, on the SQL servers that make test lacks.
+// This file commits transactions at each kind of participant, on the SQL servers that make test-servers lacks.
 
 const sidecarFile = `table: credits
 id: id

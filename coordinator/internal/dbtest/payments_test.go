@@ -80,7 +80,7 @@ func (p *payments) awaitBalance(name string, want int) {
 	})
 }
 
-// onSharedServers runs test with a new database on the PostgreSQL and the MariaDB of make test.
+// onSharedServers runs test with a new database on the PostgreSQL and the MariaDB of make test-servers.
 func onSharedServers(t *testing.T, test func(t *testing.T, database string)) {
 	for _, name := range []string{"POSTGRES", "MYSQL"} {
 		t.Run(name, func(t *testing.T) {
@@ -88,7 +88,7 @@ func onSharedServers(t *testing.T, test func(t *testing.T, database string)) {
 			server := os.Getenv("LOCKSTEP_TEST_" + name + "_URL")
 			u, err := url.Parse(server)
 			if err != nil || server == "" {
-				t.Fatal("the servers are not running: use make test", err)
+				t.Fatal("the servers are not running: use make test-servers", err)
 			}
 			database := "dbtest_" + strings.ToLower(rand.Text()[:12])
 			runSQL(t, server, "CREATE DATABASE "+database)

@@ -114,7 +114,7 @@ func runSQL(t *testing.T, url string, statements ...string) (value string) {
 	return value
 }
 
-// installedPostgres returns the directory of the programs that make test uses.
+// installedPostgres returns the directory of the programs that make test-servers uses.
 func installedPostgres(t *testing.T) string {
 	if path, err := exec.LookPath("initdb"); err == nil {
 		path, err = filepath.EvalSymlinks(path) // PATH may link only some of the programs.

@@ -23,14 +23,16 @@ var (
 	carelessTransfers = flag.Int("careless.transfers", 150, "transfers before the failover, after it, and after the failback")
 )
 
-const carelessTopology = `participants:
+const creditsTopology = `participants:
   - name: credits
     command: [%q, "--db={db}", "--barrier-schema={barrier_schema}", "--listen={listen}"]
     ready: /lockstep/probe
     account_field: user
-  - name: points
-    application: [python3, "%[2]s/points.py", "{app_port}"]
-    command: [lockstep-participants, sidecar, "--config=%[2]s/points.yaml", --create-tables, "--app={app}", "--db={db}", "--barrier-schema={barrier_schema}", "--listen={listen}"%[3]s]
+`
+
+const pointsTopology = `  - name: points
+    application: [python3, "%[1]s/points.py", "{app_port}"]
+    command: [lockstep-participants, sidecar, "--config=%[1]s/points.yaml", --create-tables, "--app={app}", "--db={db}", "--barrier-schema={barrier_schema}", "--listen={listen}"%[2]s]
     ready: /readyz
     account_field: member
 `
@@ -62,21 +64,29 @@ func newCarelessClient(d *dev) *careless.Client {
 
 // startCarelessRun starts both services in two regions, and opens their accounts.
 func startCarelessRun(t *testing.T, survives bool) *carelessRun {
-	lockstep := program(t)
-	dir, example, topology := filepath.Join(t.TempDir(), "dev"), filepath.Join(t.TempDir(), "credits"), filepath.Join(t.TempDir(), "topology.yaml")
-	if out, err := build.ForTest("-o", example, "../../../participants/replicated/example").CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, out)
-	}
 	python, err := filepath.Abs("../../../participants/sidecar/python")
 	noError(t, err)
 	sidecarFlags := ""
 	if survives { // The sidecar's readiness then depends on its coordinator.
 		sidecarFlags = `, "--coordinator={coordinator}", "--participant={participant}"`
 	}
-	noError(t, os.WriteFile(topology, fmt.Appendf(nil, carelessTopology, example, python, sidecarFlags), 0o600))
+	return startWithCredits(t, survives, fmt.Sprintf(pointsTopology, python, sidecarFlags))
+}
+
+// startWithCredits starts the Go example, and the points service if that is not "".
+func startWithCredits(t *testing.T, survives bool, points string) *carelessRun {
+	lockstep := program(t)
+	dir, example, topology := filepath.Join(t.TempDir(), "dev"), filepath.Join(t.TempDir(), "credits"), filepath.Join(t.TempDir(), "topology.yaml")
+	if out, err := build.ForTest("-o", example, "../../../participants/replicated/example").CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	noError(t, os.WriteFile(topology, []byte(fmt.Sprintf(creditsTopology, example)+points), 0o600))
 	d := new(dev)
 	addresses, stop := startDev(t, d, Config{Lockstep: lockstep, Dir: dir, Topology: topology, Survive: survives})
 	r := &carelessRun{t: t, dev: d, lockstep: lockstep, dir: dir, addresses: addresses, Client: newCarelessClient(d)}
+	if points == "" {
+		r.Services = r.Services[:1]
+	}
 	t.Cleanup(func() {
 		if t.Failed() {
 			r.logFindings(r.operate("drift", "plan"))
@@ -220,6 +230,16 @@ func TestACarelessClientSurvivesARegionWithoutAnOperator(t *testing.T) {
 	}
 	_, err := Ask(t.Context(), r.dir, Request{Region: "east", Manual: true, EraseDisks: true})
 	noError(t, err)
+	r.transfer(2, r.returnEast)
+	if commits := r.awaitOutcomes(); r.Correct == 0 || commits <= r.Correct {
+		t.Errorf("only %d transfers have committed, and %d had to", commits, r.Correct)
+	}
+}
+
+// This is the failover of make test, so it may use no program but Go.
+func TestTwoRegionsFailOverWithoutAnOperator(t *testing.T) {
+	r := startWithCredits(t, true, "")
+	r.transfer(1, r.loseEast)
 	r.transfer(2, r.returnEast)
 	if commits := r.awaitOutcomes(); r.Correct == 0 || commits <= r.Correct {
 		t.Errorf("only %d transfers have committed, and %d had to", commits, r.Correct)

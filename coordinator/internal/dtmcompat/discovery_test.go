@@ -18,7 +18,7 @@ func TestGoZeroAndKratosServicesOnEtcd(t *testing.T) {
 	t.Parallel()
 	members := strings.ReplaceAll(os.Getenv("LOCKSTEP_TEST_ETCD_ENDPOINTS"), "http://", "")
 	if members == "" {
-		t.Fatal("LOCKSTEP_TEST_ETCD_ENDPOINTS is not set; run make test")
+		t.Fatal("LOCKSTEP_TEST_ETCD_ENDPOINTS is not set; run make test-servers")
 	}
 	service, name := filepath.Join(t.TempDir(), "service"), "dtm-"+rand.Text()
 	if out, err := exec.Command("go", "-C", "gozero", "build", "-tags", "no_k8s", "-ldflags", "-s -w", "-o", service, ".").CombinedOutput(); err != nil {

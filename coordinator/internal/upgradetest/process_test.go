@@ -72,7 +72,7 @@ func requireEnv(t *testing.T, name string) string {
 	t.Helper()
 	value := os.Getenv(name)
 	if value == "" {
-		t.Fatalf("%s is not set: run the tests with make test", name)
+		t.Fatalf("%s is not set: run the tests with make test-servers", name)
 	}
 	return value
 }

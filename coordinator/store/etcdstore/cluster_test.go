@@ -19,7 +19,7 @@ import (
 func TestStoreOnACluster(t *testing.T) {
 	endpoints := os.Getenv("LOCKSTEP_TEST_ETCD_ENDPOINTS")
 	if endpoints == "" {
-		t.Fatal("LOCKSTEP_TEST_ETCD_ENDPOINTS is not set: this test needs a real cluster; run it with: make test")
+		t.Fatal("LOCKSTEP_TEST_ETCD_ENDPOINTS is not set: this test needs a real cluster; run it with: make test-servers")
 	}
 	cli, err := Connect(context.Background(), Cluster{Endpoints: strings.Split(endpoints, ",")})
 	if err != nil {

@@ -185,7 +185,7 @@ func TestMissingNamesExactlyThePackages(t *testing.T) {
 	}
 }
 
-// Without the right to install, make test stops before anything starts, and says all that is missing in a line to paste.
+// Without the right to install, make test-servers stops before anything starts, and says all that is missing in a line to paste.
 func TestWhoMayNotInstallIsToldTheExactPackages(t *testing.T) {
 	no := errors.New("neither root nor sudo without a password")
 	two := []string{"postgresql", "redis-server"}

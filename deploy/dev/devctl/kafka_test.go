@@ -17,7 +17,7 @@ import (
 func TestKafkaGivesBackWhatItAcknowledged(t *testing.T) {
 	addr := os.Getenv("LOCKSTEP_TEST_KAFKA_URL")
 	if addr == "" {
-		t.Fatal("LOCKSTEP_TEST_KAFKA_URL is not set: run the tests with make test, which starts the servers")
+		t.Fatal("LOCKSTEP_TEST_KAFKA_URL is not set: run the tests with make test-servers, which starts the servers")
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()

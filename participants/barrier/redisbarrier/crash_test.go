@@ -203,7 +203,7 @@ func TestKilledClientActsOnce(t *testing.T) {
 	}
 }
 
-// The servers of make test keep what they answer, or say what is wrong.
+// The servers of make test-servers keep what they answer, or say what is wrong.
 func TestDurable(t *testing.T) {
 	f := open(t, redisbarrier.Options{})
 	if err := f.b.Durable(t.Context()); err != nil {

@@ -25,7 +25,7 @@ func redisURL(t *testing.T) string {
 	t.Helper()
 	v := os.Getenv("LOCKSTEP_TEST_REDIS_AOF_URL")
 	if v == "" {
-		t.Fatal("LOCKSTEP_TEST_REDIS_AOF_URL is not set: run the tests with make test, which starts the servers")
+		t.Fatal("LOCKSTEP_TEST_REDIS_AOF_URL is not set: run the tests with make test-servers, which starts the servers")
 	}
 	return strings.TrimSuffix(v, "/0") + "/9"
 }

@@ -39,7 +39,7 @@ type order struct {
 func TestParticipantConforms(t *testing.T) {
 	u := os.Getenv("LOCKSTEP_TEST_REDIS_AOF_URL")
 	if u == "" {
-		t.Fatal("LOCKSTEP_TEST_REDIS_AOF_URL is not set: run the tests with make test, which starts the servers")
+		t.Fatal("LOCKSTEP_TEST_REDIS_AOF_URL is not set: run the tests with make test-servers, which starts the servers")
 	}
 	ctx := t.Context()
 	client, err := redisbarrier.Open(ctx, strings.TrimSuffix(u, "/0")+"/10")

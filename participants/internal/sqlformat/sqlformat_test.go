@@ -61,7 +61,7 @@ func onServers(t *testing.T, test func(*testing.T, database)) {
 			t.Parallel()
 			u, err := url.Parse(os.Getenv(variable))
 			if err != nil || u.Host == "" {
-				t.Fatalf("%s is not set: run the tests with make test", variable)
+				t.Fatalf("%s is not set: run the tests with make test-servers", variable)
 			}
 			server, name := connect(t, "", u.String()), "format_"+strings.ToLower(rand.Text()[:12])
 			server.exec(t, "CREATE DATABASE "+name)

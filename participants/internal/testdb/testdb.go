@@ -34,7 +34,7 @@ func OnServer(env string) Create {
 			}
 		}
 		if os.Getenv(env) == "" {
-			t.Fatalf("%s is not set: run make test, which starts the servers", env)
+			t.Fatalf("%s is not set: run make test-servers, which starts the servers", env)
 		}
 		u, err := url.Parse(os.Getenv(env))
 		must(err)

@@ -16,7 +16,7 @@ import (
 func server(t *testing.T, variable string) string {
 	address := os.Getenv(variable)
 	if address == "" {
-		t.Fatalf("%s is not set: run the tests with make test, which starts the servers", variable)
+		t.Fatalf("%s is not set: run the tests with make test-servers, which starts the servers", variable)
 	}
 	return address
 }

@@ -22,7 +22,7 @@ func TestADayEndsAsTheChannelSaysOnServers(t *testing.T) {
 		t.Run(variable, func(t *testing.T) {
 			address := os.Getenv(variable)
 			if address == "" {
-				t.Fatalf("%s is not set: run the tests with make test, which starts the servers", variable)
+				t.Fatalf("%s is not set: run the tests with make test-servers, which starts the servers", variable)
 			}
 			for _, days := range []func(*world){theDays, theFunds, theRace, theCrowd, theChannels, theLatecomers, theTwoTimes, theMerchants, theBytes, theUnheard, theTwoAtOnce, theReversals, theTakenBack, theNewFile} {
 				w := newWorld(t, address, address)
