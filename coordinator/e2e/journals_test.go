@@ -235,6 +235,7 @@ func TestASingleRegionWithTwoOfEachStoreIsRestored(t *testing.T) {
 }
 
 func TestARegionWithTwoOfEachStoreRejoins(t *testing.T) {
+	t.Parallel()
 	d := shardedDeploymentOn(t, newPostgresDatabase(t), 2, surviveFlags...)
 	s, east, older := survivorOf(t, d.deployment), d.coord["east"], newPostgresDatabase(t)
 	d.coord["west"].kill() // It must read the address of east's second coordinator.

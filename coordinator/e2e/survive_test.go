@@ -162,6 +162,7 @@ func (s survivor) dtm(region, method, mode, fields, want string) {
 }
 
 func TestEachRegionDiesInTurnAndNobodyActs(t *testing.T) {
+	t.Parallel()
 	s := newSurvivor(t)
 	l := s.pay(2)
 	s.restartWith(surviveFlags...)

@@ -12,6 +12,7 @@ import (
 )
 
 func TestARejoinPassesAnAccountThatAHandoverHasBlocked(t *testing.T) {
+	t.Parallel()
 	s := newSurvivor(t)
 	blocked := s.accounts.moving[1]
 	s.restartWith("--survive=region")

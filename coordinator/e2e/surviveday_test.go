@@ -17,6 +17,7 @@ import (
 )
 
 func TestTheSurvivorEndsTheDayAndTheDeposedServiceGivesNoAnswer(t *testing.T) {
+	t.Parallel()
 	today := func() string { return time.Now().In(shanghai).Format(time.DateOnly) }
 	database := onSQLite(t)
 	d, firstDay := newChannelDay(t, map[string][]string{"east": database("east"), "west": database("west")}), today()

@@ -32,6 +32,7 @@ func awaitNoRows(t *testing.T, what, file, rows string) {
 }
 
 func TestARegionRejoinsAfterItsHistoryHasExpired(t *testing.T) {
+	t.Parallel()
 	disks, flags := map[string]string{}, map[string][]string{}
 	for _, region := range regionNames {
 		disks[region] = t.TempDir()

@@ -23,6 +23,7 @@ func (s survivor) signal(region string, sig syscall.Signal, members ...*child) {
 }
 
 func TestADeposedRegionIsPromotedOnlyWhileTheArbiterCoversIt(t *testing.T) {
+	t.Parallel()
 	s := newSurvivor(t)
 	s.restartWith(surviveFlags...)
 	s.awaitProtected()

@@ -74,6 +74,7 @@ func (r *carelessRun) commitAndLoseEast(scripts []*careless.Script) {
 }
 
 func TestOneVersionOfAnAlteredRepeatIsPosted(t *testing.T) {
+	t.Parallel()
 	r := startCarelessRun(t, false)
 	var repeats []*careless.Script
 	for service := range r.Services {

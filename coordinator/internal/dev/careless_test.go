@@ -155,6 +155,7 @@ func (r *carelessRun) awaitLevel(changes map[string]int64) {
 }
 
 func TestACarelessClientLeavesNothingHalfPosted(t *testing.T) {
+	t.Parallel()
 	r := startCarelessRun(t, false)
 	r.transfer(0, nil)
 	r.transfer(1, r.loseEast)
@@ -223,6 +224,7 @@ func (r *carelessRun) differences(changes map[string]int64) string {
 }
 
 func TestACarelessClientSurvivesARegionWithoutAnOperator(t *testing.T) {
+	t.Parallel()
 	r := startCarelessRun(t, true)
 	r.transfer(1, r.loseEast)
 	if _, doubts := r.Send(r.t.Context(), http.MethodGet, "http://"+r.addresses["west admin"]+"/v1/transactions?status=in-doubt", nil); !strings.Contains(doubts, "transactions") || strings.Contains(doubts, "gid") {

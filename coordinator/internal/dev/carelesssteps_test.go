@@ -109,6 +109,7 @@ func (r *carelessRun) rebuildLate() {
 
 // Each script runs once for each of its steps. East gets the calls before that step and fails, and west gets the others.
 func TestAFailoverAtAnyStepOfACarelessScriptLeavesNothingHalfPosted(t *testing.T) {
+	t.Parallel()
 	r := startCarelessRun(t, false)
 	r.sendUncancellableExecutes()
 	var before, after, executes sync.WaitGroup

@@ -117,6 +117,7 @@ func (r *carelessRun) commitAsOperator(gid string) (string, error) {
 }
 
 func TestAnOperatorsCommitOfRepeatedTriesPostsOneVersion(t *testing.T) {
+	t.Parallel()
 	r := startCarelessRun(t, false)
 	all := repeatTransfers(r.Services)
 	r.Scripts, _ = scriptsOf(all)
@@ -162,6 +163,7 @@ func TestAnOperatorsCommitOfRepeatedTriesPostsOneVersion(t *testing.T) {
 
 // Under --survive region the arbiter has every commit, so the original is posted and the repeat's holds are released.
 func TestRepeatedTriesChangeNothingUnderSurviveRegion(t *testing.T) {
+	t.Parallel()
 	r := startCarelessRun(t, true)
 	originals, repeats := scriptsOf(repeatTransfers(r.Services))
 	r.Scripts = originals

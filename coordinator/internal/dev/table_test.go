@@ -41,6 +41,7 @@ func TestDevRefusesAWrongDatabase(t *testing.T) {
 }
 
 func TestDevKeepsATeamsDataUnlessAskedToEraseIt(t *testing.T) {
+	t.Parallel()
 	lockstep := program(t)
 	d, dir := new(dev), filepath.Join(t.TempDir(), "dev")
 	_, stop := startDev(t, d, Config{Lockstep: lockstep, Dir: dir, Topology: stockTopology, DB: "east=sqlite:" + filepath.Join(t.TempDir(), "own.db")})
