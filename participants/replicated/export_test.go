@@ -52,3 +52,32 @@ func (a *Accounts[S]) HasNeededHistory(id string) bool {
 
 // SetAccountPage sets how many postings a page of one account has.
 func (a *Accounts[S]) SetAccountPage(postings int) { a.store.accountPage = postings }
+
+// SetCheckEveryPosting changes Table.CheckEveryPosting without a restart.
+func (a *Accounts[S]) SetCheckEveryPosting(isOn bool) { a.store.checkEveryPosting = isOn }
+
+// ForgetAll empties the caches of histories and counts, as a restart would. No call may be running.
+func (a *Accounts[S]) ForgetAll() {
+	s := a.store
+	s.StopReads()
+	s.sets, s.recent, s.smallSets = newPostingCache(), recentCache{}, smallSets{}
+	a.ForgetCounts()
+}
+
+// ForgetCounts empties the cache of the outcome groups' counts. No call may be running.
+func (a *Accounts[S]) ForgetCounts() {
+	counts := &a.store.counts
+	counts.stop()
+	counts.mu.Lock()
+	defer counts.mu.Unlock()
+	counts.groups, counts.isStopped = [256]cachedGroup{}, false
+}
+
+// IsUnverified reports whether an account's record says that it is stopped.
+func (a *Accounts[S]) IsUnverified(ctx context.Context, id string) (isUnverified bool, err error) {
+	err = a.store.inSnapshotOf(ctx, id, func(read *account, _ time.Time) error {
+		isUnverified = read.Unverified
+		return nil
+	})
+	return isUnverified, err
+}
