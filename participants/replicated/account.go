@@ -24,9 +24,9 @@ type account struct {
 	overwrites, needsExactRow bool
 	// isNew means that lockstep_account has no record of the account yet. changed means that the batch must write it.
 	isNew, changed bool
-	// holdsIntact and postingsIntact mean that the batch has found no such entry lost, or has proved that its calls repeat no posting.
-	holdsIntact, postingsIntact bool
-	// labelled sums the fingerprints of the batch's postings that need no further mark in Revision; see repeats.go.
+	// holdsIntact means that the batch has found no pending entry lost.
+	holdsIntact bool
+	// labelled sums the fingerprints of the batch's postings that need no further mark in Revision; see labels.go.
 	labelled int64
 	// mayTry means that the batch has found no closing hold.
 	mayTry bool

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/internal/repeat"
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/region/batching"
 )
@@ -60,23 +61,23 @@ func (s *store) readAllAnswered(ctx context.Context, keys []string) (map[string]
 		}
 		gaps, err := s.holdGaps(ctx, tx, slices.DeleteFunc(accountsOf(asked), func(id string) bool { return id == "" }))
 		for i, e := range asked {
-			found[keys[i]] = answeredBranch{stored: stored[e.key()], hasLostHolds: gaps[e.Account] != 0}
+			found[keys[i]] = answeredBranch{stored: stored[e.key()], hasLostHolds: gaps[e.Account].Sum != 0}
 		}
 		return err
 	})
 }
 
 // holdGaps returns account.gap of the holds. It leaves out unusable records, which are rebuilt from the entries.
-func (s *store) holdGaps(ctx context.Context, tx *sql.Tx, ids []string) (map[string]int64, error) {
+func (s *store) holdGaps(ctx context.Context, tx *sql.Tx, ids []string) (map[string]repeat.Loss, error) {
 	records, err := s.readRecords(ctx, tx, ids, "")
 	if err != nil {
 		return nil, err
 	}
-	gaps := map[string]int64{}
+	gaps := map[string]repeat.Loss{}
 	for id, stored := range records {
 		if stored.err == nil {
-			gaps[id] = stored.Pending
+			gaps[id] = repeat.Loss{Sum: stored.Pending}
 		}
 	}
-	return gaps, s.newBatch(tx).subtractEntries(ctx, pending, gaps)
+	return gaps, errorOf(s.newBatch(tx).subtractEntries(ctx, pending, gaps))
 }

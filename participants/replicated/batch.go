@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/lockstep-tx/lockstep/internal/repeat"
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
 	"github.com/lockstep-tx/lockstep/participants/internal/outcome"
@@ -49,18 +50,15 @@ type batch struct {
 	probablyNew []string
 	// deferWrites lets a later statement report a failed write. A call that isAlone gets that error itself, and so learns of a locked row.
 	deferWrites, isAlone bool
-	// compactedUntil is a time before which every compacted transaction began, unless its account is closed; see loadCompaction.
-	compactedUntil int64
 	// compacted has the answers that isAnyCompacted has read.
 	compacted map[barrier.BranchKey]bool
-	// groups has the tallies of lockstep_outcome, or is nil if they were not read.
+	// groups has the tallies of lockstep_outcome and the compaction's cutoff, or is nil if they were not read.
 	groups tallies
-	// sets are taken from the store's cache. losses has their answers by fingerprint, and entriesRead counts the entries read for them.
-	sets        map[string]*postingSet
-	losses      map[int64]loss
+	// sets are taken from the store's cache. losses has the accounts whose posted entries the batch has read under its lock.
+	sets   map[string]*postingSet
+	losses map[string]repeat.Loss
+	// entriesRead counts the rows that the batch has read of large accounts and groups.
 	entriesRead int64
-	// recent is taken from the store's cache too.
-	recent map[string]*recentPostings
 	// nowMillis is when the first entry was put. All entries get that time, because equal times take little space in an index.
 	nowMillis int64
 }
@@ -68,7 +66,8 @@ type batch struct {
 func (s *store) newBatch(tx *sql.Tx) *batch {
 	b := &batch{store: s, tx: tx, accounts: map[string]*account{}, failures: map[string]error{},
 		entries: map[barrier.BranchKey]entry{}, unwritten: map[barrier.BranchKey]bool{},
-		replacing: map[barrier.BranchKey]outcome.Mark{}, endedHolds: map[barrier.BranchKey]entry{}}
+		replacing: map[barrier.BranchKey]outcome.Mark{}, endedHolds: map[barrier.BranchKey]entry{},
+		sets: map[string]*postingSet{}, losses: map[string]repeat.Loss{}}
 	if s.reuseValues {
 		b.values = values{}
 	}
@@ -81,75 +80,83 @@ func (s *store) Runs(branch string) bool {
 	return err == nil
 }
 
+// task is one call of a batch.
+type task struct {
+	wholebatch.Call
+	// delivery is unused for a cancel.
+	delivery repeat.Delivery
+	// want is the entry that the call describes.
+	want entry
+	// inquiry is nil for a cancel, and for a call whose account is unusable.
+	inquiry *inquiry
+	result  error
+}
+
+// isAnswered reports whether the verdict on a try or a posting needs nothing of its account.
+func (t *task) isAnswered(hasOutcome bool) bool {
+	return repeat.Decide(t.delivery, repeat.Facts{HasOutcome: hasOutcome}) == repeat.AlreadyAnswered
+}
+
 // RunBatch implements wholebatch.Runner.
 func (s *store) RunBatch(ctx context.Context, tx *sql.Tx, calls []wholebatch.Call) ([]error, error) {
-	results := make([]error, len(calls))
-	others, err := s.withoutEchoes(ctx, tx, calls)
-	if err != nil {
-		return results, err
+	tasks := make([]*task, len(calls))
+	for i, call := range calls {
+		tasks[i] = &task{Call: call, delivery: repeat.Of(call.Call)}
 	}
-	running := make([]wholebatch.Call, len(others))
-	for n, i := range others {
-		running[n] = calls[i]
+	running, err := s.withoutEchoes(ctx, tx, tasks)
+	if err == nil {
+		err = s.runLocked(ctx, tx, running)
 	}
-	ran, err := s.runLocked(ctx, tx, running)
-	for n, i := range others {
-		results[i] = ran[n]
+	results := make([]error, len(tasks))
+	for i, t := range tasks {
+		results[i] = t.result
 	}
 	return results, err
 }
 
-func (s *store) runLocked(ctx context.Context, tx *sql.Tx, calls []wholebatch.Call) ([]error, error) {
+func (s *store) runLocked(ctx context.Context, tx *sql.Tx, tasks []*task) error {
 	b := s.newBatch(tx)
-	b.recent = map[string]*recentPostings{}
 	defer b.returnSets()
-	results, wanted := make([]error, len(calls)), make([]entry, len(calls))
-	var ids []string
-	var keys, firstCalls []barrier.BranchKey
-	for i, call := range calls {
-		if wanted[i], results[i] = b.entryOf(call); results[i] == nil {
-			ids = append(ids, wanted[i].Account)
-			keys = append(keys, wanted[i].key())
-			if call.Op == barrier.OpTry || call.Apply {
-				firstCalls = append(firstCalls, wanted[i].key())
+	var wanted []entry
+	var firstCalls []barrier.BranchKey
+	for _, t := range tasks {
+		if t.want, t.result = b.entryOf(t); t.result == nil {
+			wanted = append(wanted, t.want)
+			if t.Op == barrier.OpTry || t.Apply {
+				firstCalls = append(firstCalls, t.want.key())
 			}
 		}
 	}
-	if len(ids) == 0 {
-		return results, nil
+	if len(wanted) == 0 {
+		return nil
 	}
-	slices.Sort(ids)
-	ids = slices.Compact(ids)
+	ids := accountsOf(wanted)
 
-	err := s.limitLockWaits(ctx, tx, ids, calls[0].Restore, func() (err error) {
-		if err := b.loadForCalls(ctx, ids, keys, firstCalls); err != nil {
+	return s.limitLockWaits(ctx, tx, ids, tasks[0].Restore, func() error {
+		if err := b.loadForCalls(ctx, ids, keysOf(wanted), firstCalls); err != nil {
 			return err
 		}
 		if err := b.dropFalseOutcomes(ctx, wanted); err != nil {
 			return err
 		}
-		if err := b.markRepeats(ctx, calls, wanted); err != nil {
-			return err
-		}
-		if err := b.checkCalls(ctx, calls, wanted, results); err != nil {
+		if err := b.openInquiries(ctx, tasks); err != nil {
 			return err
 		}
 		// Tries run last, so that they see the holds that the batch releases and the postings that end a block.
 		for _, tries := range []bool{false, true} {
-			for i, call := range calls {
-				if results[i] == nil && (call.Op == barrier.OpTry) == tries {
-					results[i] = b.run(ctx, call.Call, wanted[i])
+			for _, t := range tasks {
+				if t.result == nil && (t.Op == barrier.OpTry) == tries {
+					t.result = b.run(ctx, t)
 				}
-				if failure, ok := errors.AsType[databaseError](results[i]); ok {
+				if failure, ok := errors.AsType[databaseError](t.result); ok {
 					return failure
 				}
 			}
 		}
-		b.reportReplacements(calls, wanted)
-		b.deferWrites, b.isAlone = true, len(calls) == 1
+		b.reportReplacements(tasks)
+		b.deferWrites, b.isAlone = true, len(tasks) == 1
 		return b.write(ctx)
 	})
-	return results, err
 }
 
 // notOpen gives the refusal of a try its cause.
@@ -165,28 +172,30 @@ type databaseError struct{ error }
 func (e databaseError) Unwrap() error { return e.error }
 
 // entryOf returns the entry that a call describes.
-func (b *batch) entryOf(call wholebatch.Call) (entry, error) {
+func (b *batch) entryOf(call *task) (entry, error) {
 	h, err := b.store.handler(call.Branch)
 	if err != nil {
 		return entry{}, err
 	}
 	e := entry{Gid: call.Gid, Branch: call.BranchID, Handler: call.Branch}
 	if call.Op == barrier.OpConfirm {
-		e.origin = originOf(call.Call)
+		e.BegunBy = call.delivery.Label()
 	}
 	e.Held, e.Payload, err = h.describe(call.Payload)
 	return e, err
 }
 
 // run serves one call in memory.
-func (b *batch) run(ctx context.Context, call *barrier.Call, e entry) error {
-	if b.wasReplaced(call, e.key()) {
-		if call.Op == barrier.OpCancel { // The branch has a stray try, or the barrier would have stopped it.
-			return fmt.Errorf("%w: branch %s of %s is already posted", barrier.ErrContradiction, e.Branch, e.Gid)
-		}
-		if call.Op == barrier.OpTry && !call.Apply {
-			return b.store.requireSameHold(b.entries[e.key()], e)
-		}
+func (b *batch) run(ctx context.Context, t *task) error {
+	call, e := t.Call.Call, t.want
+	hasOutcome := b.wasReplaced(call, e.key())
+	switch {
+	case call.Op == barrier.OpCancel && hasOutcome: // The branch has a stray try, or the barrier would have stopped it.
+		return fmt.Errorf("%w: branch %s of %s is already posted", barrier.ErrContradiction, e.Branch, e.Gid)
+	case call.Op == barrier.OpCancel, !t.isAnswered(hasOutcome):
+	case call.Op == barrier.OpTry && !call.Apply:
+		return b.store.requireSameHold(b.entries[e.key()], e)
+	default:
 		return nil
 	}
 	before := b.entries[e.key()]
@@ -204,11 +213,9 @@ func (b *batch) run(ctx context.Context, call *barrier.Call, e entry) error {
 	err := b.change(e.Account, func(a *account) error {
 		switch call.Op {
 		case barrier.OpTry:
-			e.hold = holdMark(call)
-			e.ByClient = !call.Fence.Given() && !call.Apply
-			return a.try(ctx, call, e)
+			return a.try(ctx, t.inquiry)
 		case barrier.OpConfirm:
-			return a.confirm(ctx, call, e)
+			return a.confirm(ctx, t.inquiry)
 		}
 		return a.cancel(ctx, e)
 	})

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 
+	"github.com/lockstep-tx/lockstep/internal/repeat"
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/internal/statediff"
 	"github.com/lockstep-tx/lockstep/participants/mutant"
@@ -14,26 +15,47 @@ import (
 )
 
 // try serves a try, and a hold that is recreated after a failover.
-func (a *account) try(ctx context.Context, call *barrier.Call, e entry) error {
-	switch stored := a.entries[e.key()]; {
-	case stored.damaged, a.row == "":
+func (a *account) try(ctx context.Context, q *inquiry) error {
+	call, e := q.call, q.want
+	e.hold = holdMark(call)
+	e.ByClient = !call.Fence.Given() && !call.Apply
+	stored := a.entries[e.key()]
+	if stored.damaged || a.row == "" {
 		return fmt.Errorf("account %q %w", a.id, errDamaged)
-	case stored.State == voided:
+	}
+	verdict, err := a.decide(ctx, q)
+	if err != nil {
+		return err
+	}
+	switch verdict {
+	case repeat.Proceed:
+		return a.reserve(ctx, call, e)
+	case repeat.Cancelled:
 		return fmt.Errorf("%w: the branch was already cancelled", barrier.ErrRefused)
-	case stored.folded && !call.Apply:
+	case repeat.RestoreHold:
+		a.putEntry(e, pending)
+		return nil
+	case repeat.RestoreEntry:
+		return a.restoreEntry(ctx, verdict, entry{}, e)
+	case repeat.AlreadyHeld, repeat.AlreadyPosted:
+		return a.repeatTry(ctx, call, stored, e)
+	}
+	return errUnexpected(verdict, e)
+}
+
+// repeatTry acknowledges the try of a branch that is held or posted, unless it is another request.
+func (a *account) repeatTry(ctx context.Context, call *barrier.Call, stored, e entry) error {
+	if stored.folded && !call.Apply {
 		return a.repeatFolded(ctx, e)
-	case stored.State != absent:
-		if err := a.store.requireSameHold(stored, e); err != nil && !call.Apply {
-			return err
-		}
-		return a.requirePostedPlan(ctx, call, stored, e)
 	}
-	if restored, err := a.restoreForHold(ctx, call, e); restored || err != nil {
+	if err := a.store.requireSameHold(stored, e); err != nil && !call.Apply {
 		return err
 	}
-	if err := a.requireNotCompacted(ctx, call, e); err != nil {
-		return err
-	}
+	return a.requirePostedPlan(ctx, call, stored, e)
+}
+
+// reserve makes the hold of a branch that is new to the account, if every check allows it.
+func (a *account) reserve(ctx context.Context, call *barrier.Call, e entry) error {
 	if err := a.requireUncommitted(call); err != nil {
 		return err
 	}
@@ -186,7 +208,7 @@ func (a *account) find(ctx context.Context, e entry) (entry, error) {
 		return e, nil
 	}
 	if stored.State != absent && !stored.damaged && !stored.folded { // A settlement cannot reopen a folded cancel.
-		stored.origin = e.origin
+		stored.BegunBy = e.BegunBy
 		return stored, nil
 	}
 	e.State, e.damaged = absent, stored.damaged
@@ -202,38 +224,57 @@ func (a *account) find(ctx context.Context, e entry) (entry, error) {
 }
 
 // confirm serves a confirm and an apply. Only an apply may post without a hold.
-func (a *account) confirm(ctx context.Context, call *barrier.Call, want entry) error {
-	e, err := a.find(ctx, want)
-	if err == nil {
-		err = a.requirePostedPlan(ctx, call, e, want)
-	}
+func (a *account) confirm(ctx context.Context, q *inquiry) error {
+	call, want := q.call, q.want
+	found, err := a.findHold(ctx, q)
 	if err != nil {
 		return err
 	}
-	switch restored, err := a.restoreOverHold(ctx, call, e, want); {
-	case restored, err != nil:
+	if err := a.requirePostedPlan(ctx, call, found, want); err != nil {
 		return err
-	case e.State == pending && e.Payload != want.Payload && e.Account == want.Account && e.Handler == want.Handler && plans.Has([]byte(want.Payload)):
-		return a.replaceHold(ctx, call, e, want)
-	case e.State == pending && call.Apply && e.Account == want.Account && !e.isFor(want): // A client has altered its repeat of a lost commit.
-		return a.replaceHold(ctx, call, e, want)
-	case e.Held != want.Held, e.Handler != want.Handler:
-		return fmt.Errorf("%w: the confirm differs from its try, which was %s %s", barrier.ErrInvalid, e.Handler, e.Payload)
-	case e.State != absent, !call.Apply:
-		return a.end(e, posted)
 	}
-	included, err := a.includes(ctx, call, e)
+	if found.Account != want.Account {
+		return errDiffersFromTry(found)
+	}
+	verdict, err := a.decide(ctx, q)
 	if err != nil {
 		return err
 	}
-	if included {
-		a.putEntry(e, posted)
+	postsHold := verdict == repeat.Proceed && found.State == pending
+	hasOtherPlan := found.Payload != want.Payload && found.Handler == want.Handler && plans.Has([]byte(want.Payload))
+	isAlteredRepeat := call.Apply && !found.isFor(want) // A client has altered its repeat of a lost commit.
+	switch {
+	case verdict == repeat.RestoreEntry, verdict == repeat.RestoreUnproven:
+		return a.restoreEntry(ctx, verdict, found, want)
+	case postsHold && (hasOtherPlan || isAlteredRepeat):
+		return a.replaceHold(ctx, call, found, want)
+	case found.Held != want.Held, found.Handler != want.Handler:
+		return errDiffersFromTry(found)
+	}
+	hasReadHistory := q.facts.History.Source != repeat.NotRead
+	if verdict == repeat.Proceed && !postsHold && hasReadHistory { // A replica gets no try, which would let it resume.
+		if err := a.reverify(ctx); err != nil {
+			return err
+		}
+	}
+	return a.post(verdict, found)
+}
+
+// post carries out the verdict on a posting, unless it restores an entry.
+func (a *account) post(verdict repeat.Verdict, found entry) error {
+	switch verdict {
+	case repeat.Proceed:
+		return a.move(found, posted)
+	case repeat.AlreadyPosted:
 		return nil
+	case repeat.Cancelled, repeat.NotTried:
+		return errCannotEnd(found)
 	}
-	if err := a.requireNotCompacted(ctx, call, e); err != nil {
-		return err
-	}
-	return a.move(e, posted)
+	return errUnexpected(verdict, found)
+}
+
+func errDiffersFromTry(stored entry) error {
+	return fmt.Errorf("%w: the confirm differs from its try, which was %s %s", barrier.ErrInvalid, stored.Handler, stored.Payload)
 }
 
 func (a *account) cancel(ctx context.Context, want entry) error {
@@ -248,17 +289,23 @@ func (a *account) cancel(ctx context.Context, want entry) error {
 		a.putEntry(e, voided)
 		return nil
 	}
-	return a.end(e, voided)
+	return a.void(e)
 }
 
-// end posts or voids a hold. A repeat changes nothing.
-func (a *account) end(e entry, to string) error {
+// void releases a hold. A repeat changes nothing.
+func (a *account) void(e entry) error {
 	switch e.State {
-	case to:
+	case voided:
 		return nil
 	case pending:
-		return a.move(e, to)
-	case absent:
+		return a.move(e, voided)
+	}
+	return errCannotEnd(e)
+}
+
+// errCannotEnd is the error for a branch that has no hold, or has ended the other way.
+func errCannotEnd(e entry) error {
+	if e.State == absent {
 		return fmt.Errorf("%w: branch %s of %s has no hold", barrier.ErrNotTried, e.Branch, e.Gid)
 	}
 	return fmt.Errorf("%w: branch %s of %s is already %s", barrier.ErrContradiction, e.Branch, e.Gid, e.State)
@@ -275,20 +322,28 @@ func (s *store) Settle(ctx context.Context, tx *sql.Tx, gid, branchID, op string
 	case e.State == absent:
 		return fmt.Errorf("%w: branch %s of %s has no hold", barrier.ErrNotTried, branchID, gid)
 	}
-	to := voided
-	if op == barrier.OpConfirm {
-		to = posted
-	}
 	return s.update(ctx, tx, e.Account, func(a *account) error {
-		e.mayRepeat = e.ByClient && to == posted || a.checksAlways(op)
-		deferred := make([]error, 1)
-		defer a.returnSets()
-		if err := a.findLosses(ctx, []entry{e}, deferred); err != nil || deferred[0] != nil {
-			return cmp.Or(err, deferred[0])
+		if op != barrier.OpConfirm {
+			return a.void(e)
 		}
-		if restored, err := a.restoreOverHold(ctx, &barrier.Call{}, e, e); restored || err != nil {
-			return err
-		}
-		return a.end(e, to)
+		return a.settle(ctx, e)
 	})
+}
+
+// settle posts a stored entry.
+func (a *account) settle(ctx context.Context, stored entry) error {
+	a.entries[stored.key()] = stored
+	q := a.inquire(repeat.Settlement(), nil, stored)
+	defer a.returnSets()
+	if err := a.readFacts(ctx, []*inquiry{q}, nil); err != nil || q.deferral != nil {
+		return cmp.Or(err, q.deferral)
+	}
+	verdict, err := a.decide(ctx, q)
+	if err != nil {
+		return err
+	}
+	if verdict == repeat.RestoreEntry {
+		return a.restoreEntry(ctx, verdict, stored, stored)
+	}
+	return a.post(verdict, stored)
 }

@@ -8,7 +8,6 @@ import (
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/internal/outcome"
-	"github.com/lockstep-tx/lockstep/participants/internal/wholebatch"
 )
 
 // This file answers an echo: the apply that reaches an account's home after its confirm. That is a quarter of all calls.
@@ -16,26 +15,27 @@ import (
 // The evidence is this database's own entry and outcome, so a restored database or a new home still gets the posting.
 // It needs no lock, because a posting is final, and an echo changes nothing.
 
-// withoutEchoes returns the indexes of the calls that have to run. On MySQL a read before the locks would fix the snapshot.
-func (s *store) withoutEchoes(ctx context.Context, tx *sql.Tx, calls []wholebatch.Call) (others []int, _ error) {
-	mayBeEcho := func(call wholebatch.Call) bool {
-		return s.records.PostgreSQL && call.Op == barrier.OpConfirm && call.Apply && call.Resent && !call.Restore
+// withoutEchoes returns the calls that have to run. On MySQL a read before the locks would fix the snapshot.
+func (s *store) withoutEchoes(ctx context.Context, tx *sql.Tx, tasks []*task) (others []*task, _ error) {
+	if !s.records.PostgreSQL {
+		return tasks, nil
 	}
+	mayBeEcho := func(t *task) bool { return t.Op == barrier.OpConfirm && t.delivery.MayBeEcho() }
 	var keys []barrier.BranchKey
-	for _, call := range calls {
-		if mayBeEcho(call) {
-			keys = append(keys, barrier.BranchKey{Gid: call.Gid, Branch: call.BranchID})
+	for _, t := range tasks {
+		if mayBeEcho(t) {
+			keys = append(keys, barrier.BranchKey{Gid: t.Gid, Branch: t.BranchID})
 		}
 	}
 	isPosted, err := s.postedWithOutcome(ctx, tx, keys)
 	if err != nil {
 		return nil, fmt.Errorf("look for the postings of %d applies: %w", len(keys), err)
 	}
-	for i, call := range calls {
-		if mayBeEcho(call) && isPosted[barrier.BranchKey{Gid: call.Gid, Branch: call.BranchID}] {
-			call.Replacement = barrier.ReplacedBefore
+	for _, t := range tasks {
+		if mayBeEcho(t) && t.isAnswered(isPosted[barrier.BranchKey{Gid: t.Gid, Branch: t.BranchID}]) {
+			t.Replacement = barrier.ReplacedBefore
 		} else {
-			others = append(others, i)
+			others = append(others, t)
 		}
 	}
 	return others, nil

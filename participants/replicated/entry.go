@@ -36,8 +36,8 @@ type entry struct {
 	RiskEpoch int64 `json:"risk_epoch,omitempty"`
 	// ByClient marks a hold whose try a client has sent. Its transaction may not have registered it.
 	ByClient bool `json:"by_client,omitempty"`
-	// origin is not stored.
-	origin
+	// BegunBy is at least the label of the entry's transaction. It is not stored, and is 0 if an older release has sent the entry.
+	BegunBy int64 `json:"begun_by,omitempty"`
 
 	changedMillis int64
 	// hold is the mark of a pending entry in format 4.
@@ -182,7 +182,7 @@ func (b *batch) putEntry(e entry, state string) {
 	} else {
 		e.changedMillis = b.nowMillis
 	}
-	e.origin = origin{}
+	e.BegunBy = 0
 	e.damaged, e.badChecksum = false, 0
 	b.entries[e.key()] = e
 }

@@ -15,7 +15,8 @@ func (a *Accounts[S]) SetReadLimits(small, inCall, remembered int64) {
 
 // ForgetSet makes the next call read an account's history, in which only the entries within slack count as recent.
 func (a *Accounts[S]) ForgetSet(id string, slack time.Duration) {
-	a.store.sets.with(id, func(cached *cachedAccount) { cached.set, cached.slack = nil, slack })
+	a.store.histories.take(id)
+	a.store.histories.with(id, func(state *readState) { state.background, state.slack = nil, slack })
 }
 
 // ScanOutcomes runs a drift scan's check of lockstep_outcome, and returns the number of faults.
@@ -38,16 +39,16 @@ func (a *Accounts[S]) Confirmable(ctx context.Context, query protocol.CommitQuer
 
 // AgeRecentPostings makes the next call forget an account's older postings.
 func (a *Accounts[S]) AgeRecentPostings(id string) {
-	r := a.store.recent.take(id)
-	r.agedAt = r.agedAt.Add(-keepRecentFor)
-	a.store.recent.putBack(map[string]*recentPostings{id: r})
+	set := a.store.histories.take(id)
+	set.agedAt = set.agedAt.Add(-keepRecentFor)
+	a.store.histories.putBack(id, set, false)
 }
 
 // HasNeededHistory reports whether a call has recently needed a large account's whole history.
 func (a *Accounts[S]) HasNeededHistory(id string) bool {
-	a.store.sets.mu.Lock()
-	defer a.store.sets.mu.Unlock()
-	return a.store.sets.accounts[id] != nil
+	a.store.histories.mu.Lock()
+	defer a.store.histories.mu.Unlock()
+	return a.store.histories.reads[id] != nil
 }
 
 // SetAccountPage sets how many postings a page of one account has.
@@ -60,7 +61,7 @@ func (a *Accounts[S]) SetCheckEveryPosting(isOn bool) { a.store.checkEveryPostin
 func (a *Accounts[S]) ForgetAll() {
 	s := a.store
 	s.StopReads()
-	s.sets, s.recent, s.smallSets = newPostingCache(), recentCache{}, smallSets{}
+	s.histories = newHistoryCache()
 	a.ForgetCounts()
 }
 

@@ -88,19 +88,15 @@ func (c *groupCount) remember(id, lines string, isFound map[int64]bool) {
 	}
 }
 
-// mayHaveLostOutcome reports whether a branch without an outcome may have had one. loadCompaction must precede it.
-// It defers the call if the group is too large to count now. A repair is never deferred.
-// A rerun skips a large group, because payments would wait for one count after another.
-func (a *account) mayHaveLostOutcome(ctx context.Context, call *barrier.Call, e entry) (bool, error) {
+// isGroupDamaged reports whether a branch without an outcome may have had one. readCompaction must precede it.
+// If the group is too large to count now, it defers a call that may wait.
+func (a *account) isGroupDamaged(ctx context.Context, e entry, mayWait bool) (bool, error) {
 	s, id := a.store, a.store.hashID(e.Gid)
 	q, current := question{digest(id, outcome.FoldedPosted.Line(e.Branch)), a.checkpoint()}, a.groups[tallyID(id[0])]
-	if current.lines == 0 || current.lines > s.limits.inCall && a.isOnlyRerun(call) {
-		return false, nil
-	}
 	if isDamaged, isKnown := s.counts.answer(id[0], q, current); isKnown {
 		return isDamaged, nil
 	}
-	if a.entriesRead+current.lines > s.limits.inCall && !call.Repair && !call.Restore {
+	if a.entriesRead+current.lines > s.limits.inCall && mayWait {
 		s.countInBackground(id[0], q)
 		return false, fmt.Errorf("%w: account %q %w", barrier.ErrOngoing, a.id, wholebatch.ErrBeingRead)
 	}
@@ -212,8 +208,8 @@ func (s *store) countInBackground(first byte, q question) {
 func (s *store) countForWaiting(ctx context.Context, first byte) error {
 	c, started := &s.counts, time.Now()
 	select {
-	case s.sets.turns <- struct{}{}:
-		defer func() { <-s.sets.turns }()
+	case s.histories.turns <- struct{}{}:
+		defer func() { <-s.histories.turns }()
 	case <-ctx.Done():
 		return ctx.Err()
 	}

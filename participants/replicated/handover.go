@@ -1,6 +1,7 @@
 package replicated
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"encoding/json"
@@ -10,7 +11,6 @@ import (
 	"slices"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
-	"github.com/lockstep-tx/lockstep/participants/internal/outcome"
 	"github.com/lockstep-tx/lockstep/region/format"
 )
 
@@ -203,6 +203,8 @@ func (a *account) adopt(ctx context.Context, m movedAccount, unseen map[barrier.
 			keys = append(keys, e.key())
 		}
 	}
+	// The lost entries of a replica are older than the postings that it still lacks. Restoring them first proves that those are new.
+	slices.SortFunc(news, func(x, y entry) int { return cmp.Or(cmp.Compare(x.label(), y.label()), compareKeys(x.key(), y.key())) })
 	var err error
 	if a.entries, err = a.store.entries(ctx, a.tx, keys); err != nil {
 		return fmt.Errorf("read the entries of account %q: %w", a.id, err)
@@ -213,25 +215,13 @@ func (a *account) adopt(ctx context.Context, m movedAccount, unseen map[barrier.
 	if err := a.dropFalseOutcomes(ctx, news); err != nil {
 		return err
 	}
-	gaps, err := a.postingGaps(ctx, news)
-	if err != nil {
+	if err := a.readCopyLosses(ctx, news); err != nil {
 		return err
 	}
 	for _, e := range news {
-		local, err := a.find(ctx, e)
-		if local.State == absent && a.outcomes[outcome.Key(e.key())].ReplacesRows() { // Its entry is lost. A new hold would be posted again.
-			local.State = posted
-		}
-		switch {
-		case err != nil:
-		case local.State == absent && e.State == posted:
-			err = a.postAbsentCopy(local, gaps[a.id])
-		case local.State == absent:
-			err = a.move(local, e.State)
-		case e.State == posted:
-			err = a.end(local, posted)
-		case local.State != pending: // The hold ended here after the release.
-			err = source.transition(e, pending, local.State)
+		ended, err := a.receiveCopy(ctx, e)
+		if err == nil && e.State == pending && ended != absent { // The hold ended here after the release.
+			err = source.transition(e, pending, ended)
 		}
 		if err != nil {
 			return err

@@ -294,23 +294,27 @@ func TestNoPurposeRepeatsACompactedBranch(t *testing.T) {
 	})
 }
 
-func TestNewPostingsAtAnUnprovenAccountGetTheirMoneyOnceItIsProven(t *testing.T) {
-	withReplacedRows(t, func(t *testing.T, east, _ *site) {
+func TestAnEntryWithoutItsMoneyStopsItsAccountUntilTheRecordIsRebuilt(t *testing.T) {
+	withReplacedRows(t, func(t *testing.T, east, west *site) {
 		x := &exploration{site: east, user: "{" + tagOf(annSlot) + "}bob", home: true, stored: "nothing", lostOthers: 2}
 		x.prepare()
-		repaired, resent := []posting.Record{x.record("g", 60, posting.Posted), x.record("h", 30, posting.Posted)}, x.record("i", 10, posting.Posted)
-		if err := x.send(resent, posting.Resend); err == nil {
-			t.Fatal("a resent posting was acknowledged without its money")
-		}
-		for _, r := range append(repaired, x.record("earlier0", 1, posting.Posted)) {
-			if err := x.send(r, posting.Repair); posting.ReasonOf(err) != posting.Unproven || x.balance() != withoutBranch {
+		(&exploration{site: west, user: x.user, stored: "posted"}).prepare()
+		repaired, resent := x.record("g", 100, posting.Posted), x.record("h", 10, posting.Posted)
+		for _, r := range []posting.Record{repaired, x.record("earlier0", 1, posting.Posted), x.record("earlier1", 1, posting.Posted)} {
+			if err := x.send(r, posting.Repair); posting.ReasonOf(err) != posting.Unproven || x.balance() != withoutBranch || !x.isStopped() {
 				t.Fatalf("%s: the account has %+v; error: %v", r.Tx.Gid, x.balance(), err)
 			}
 		}
-		must(t, x.send(x.record("earlier1", 1, posting.Posted), posting.Repair))
+		if err := x.send(resent, posting.Resend); err == nil {
+			t.Fatal("a resent posting was acknowledged without its money")
+		}
+
+		source := west.ok("POST", "/lockstep/mend", fmt.Sprintf(`{"do":"export","account":%q}`, x.user))
+		east.exec("DELETE FROM lockstep_account WHERE id = ?", x.user)
+		east.ok("POST", "/lockstep/mend", fmt.Sprintf(`{"do":"import","account":%q,"source":%s}`, x.user, source))
+		must(t, x.send(repaired, posting.Repair))
 		must(t, x.send(resent, posting.Resend))
-		must(t, x.send(repaired[0], posting.Repair))
-		if x.isStopped() || x.balance() != withPosting {
+		if want := (credits{Free: 888, Spent: 112}); x.isStopped() || x.balance() != want {
 			t.Errorf("the account has %+v, and is stopped: %v", x.balance(), x.isStopped())
 		}
 	})

@@ -41,7 +41,7 @@ type record struct {
 	// RiskUsed is the amount debited under the at-risk cap that began at RiskEpoch.
 	RiskEpoch int64 `json:"risk_epoch,omitempty"`
 	RiskUsed  int64 `json:"risk_used,omitempty"`
-	// Revision rises with every write. A posting raises it to its label; see repeats.go.
+	// Revision rises with every write. A posting raises it to its label; see labels.go.
 	Revision int64 `json:"revision"`
 }
 

@@ -8,7 +8,6 @@ import (
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/internal/outcome"
-	"github.com/lockstep-tx/lockstep/participants/internal/wholebatch"
 	"github.com/lockstep-tx/lockstep/participants/mutant"
 	"github.com/lockstep-tx/lockstep/region/format"
 )
@@ -102,9 +101,9 @@ func (b *batch) noteEnd(call *barrier.Call, before, want entry) {
 }
 
 // reportReplacements tells the barrier which rows the calls no longer need. It must precede the batch's write.
-func (b *batch) reportReplacements(calls []wholebatch.Call, wanted []entry) {
-	for i, call := range calls {
-		k, a := wanted[i].key(), b.accounts[wanted[i].Account]
+func (b *batch) reportReplacements(tasks []*task) {
+	for _, t := range tasks {
+		call, k, a := t.Call, t.want.key(), b.accounts[t.want.Account]
 		switch _, posts := b.replacing[k]; {
 		case call.Op == barrier.OpTry && b.entries[k].hold != outcome.Unmarked:
 			call.Replacement = barrier.SlotReplaced

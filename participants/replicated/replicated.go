@@ -143,7 +143,7 @@ func New[S any](ctx context.Context, p *branch.Participant, t Table[S]) (*Accoun
 	s.fields = fieldsOf(reflect.TypeFor[S]())
 	s.strictPayloads = t.StrictPayloads || t.StrictTries
 	s.strictTries = t.StrictTries
-	s.sets, s.limits = newPostingCache(), defaultReadLimits
+	s.histories, s.limits = newHistoryCache(), defaultReadLimits
 	s.answered = s.newAnsweredReads()
 	s.retain = t.Retain
 	s.posted = t.Posted

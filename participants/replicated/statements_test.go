@@ -96,10 +96,10 @@ var workloads = []workload{
 	{name: "large", isLarge: true, sqlite: 461, postgres: 761},
 	{name: "large, unordered", isLarge: true, isUnordered: true, sqlite: 461, postgres: 761},
 	{name: "large, unordered, two processes", isLarge: true, isUnordered: true, hasTwoProcesses: true, sqlite: 474, postgres: 774},
-	{name: "large in an outage", isLarge: true, isRerun: true, sqlite: 481, postgres: 781},
-	{name: "large in an outage, unordered, two processes", isLarge: true, isRerun: true, isUnordered: true, hasTwoProcesses: true, sqlite: 493, postgres: 793},
+	{name: "large in an outage", isLarge: true, isRerun: true, sqlite: 461, postgres: 761},
+	{name: "large in an outage, unordered, two processes", isLarge: true, isRerun: true, isUnordered: true, hasTwoProcesses: true, sqlite: 482, postgres: 782},
 	{name: "large replica, unordered", isLarge: true, isReplica: true, isUnordered: true, sqlite: 221, postgres: 441},
-	{name: "large replica in an outage", isLarge: true, isReplica: true, isRerun: true, sqlite: 222, postgres: 522},
+	{name: "large replica in an outage", isLarge: true, isReplica: true, isRerun: true, sqlite: 221, postgres: 521},
 	{name: "compacted", isCompacted: true, sqlite: 461, postgres: 761},
 	{name: "compacted replica, unordered", isCompacted: true, isReplica: true, isUnordered: true, sqlite: 221, postgres: 441},
 }

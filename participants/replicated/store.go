@@ -59,10 +59,8 @@ type store struct {
 
 	records, entryTable *bulk.Table
 	locked              lockedAccounts
-	sets                *postingCache
-	recent              recentCache
+	histories           *historyCache
 	seen                seenRecords
-	smallSets           smallSets
 	counts              groupCounts
 	limits              readLimits
 	answered            *batching.Merger[answeredBranch]

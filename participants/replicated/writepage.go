@@ -161,18 +161,17 @@ func (s *store) writeEnded(ctx context.Context, tx *sql.Tx, content pageContent)
 		isFresh[r.Key()] = isFresh[r.Key()] || r.Op == barrier.OpConfirm
 	}
 	postings = slices.DeleteFunc(postings, func(e entry) bool { return !isFresh[e.key()] })
-	if err := b.markIntact(ctx, postings, nil); err != nil {
+	if err := b.readHolds(ctx, nil, b.accountsWithoutEntry(postings)); err != nil {
 		return err
 	}
-	gaps, err := b.postingGaps(ctx, postings)
-	if err != nil {
+	if err := b.readCopyLosses(ctx, postings); err != nil {
 		return err
 	}
 	for _, e := range postings {
 		if err := s.CheckPayload(e.Handler, barrier.OpConfirm, []byte(e.Payload)); err != nil {
 			return err
 		}
-		if err := b.change(e.Account, func(a *account) error { return a.postCopy(ctx, e, gaps[e.Account]) }); err != nil {
+		if err := b.change(e.Account, func(a *account) error { return a.postCopy(ctx, e) }); err != nil {
 			return fmt.Errorf("post branch %s of %s to account %q: %w", e.Branch, e.Gid, e.Account, err)
 		}
 	}
@@ -202,17 +201,12 @@ func (s *store) loadOrOpen(ctx context.Context, tx *sql.Tx, ids []string, openin
 	return b, nil
 }
 
-// postCopy posts an entry that the account's home has posted. gap is from postingGaps.
-func (a *account) postCopy(ctx context.Context, e entry, gap int64) error {
+// postCopy posts an entry that the account's home has posted.
+func (a *account) postCopy(ctx context.Context, e entry) error {
 	if a.row == "" {
 		a.row = a.Current
 	}
-	local, err := a.find(ctx, e)
-	switch {
-	case err != nil:
-		return err
-	case local.State == absent:
-		return a.postAbsentCopy(local, gap)
-	}
-	return a.end(local, posted)
+	e.State = posted
+	_, err := a.receiveCopy(ctx, e)
+	return err
 }
