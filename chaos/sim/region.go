@@ -8,6 +8,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/coordinator/store/memstore"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
+	"github.com/lockstep-tx/lockstep/internal/repeat"
 	"github.com/lockstep-tx/lockstep/region/failover/recovery"
 	"github.com/lockstep-tx/lockstep/region/posting"
 	"github.com/lockstep-tx/lockstep/region/slot"
@@ -231,7 +232,9 @@ func (r *region) copiesBack(origin, n int, seq uint64) {
 
 // postOne is apply: where the account's home is here, it came in confirm's place.
 func (b *bank) postOne(gid txn.Gid, id txn.BranchID, name string, amount int64) {
-	if row := b.rows[rowKey(gid, id)]; row == nil || row.state == rowConfirmed && !b.stopsRepeat(row) {
+	row := b.rows[rowKey(gid, id)]
+	isHeld := row != nil && row.state == rowTried
+	if !isHeld && b.decide(applyDelivery, row) == repeat.Proceed {
 		b.rows[rowKey(gid, id)] = &barrierRow{gid: gid, branch: id, account: name, amount: amount, state: rowConfirmed, form: form{replaced: b.replaces}}
 		a := b.accounts[name]
 		a.posted += amount

@@ -36,12 +36,6 @@ func formatFaults(seed uint64) (s Script) {
 // hasOutcome reports whether the barrier finds a posted branch's confirm, as a row or as a line.
 func (row *barrierRow) hasOutcome() bool { return row.lost != LostOutcome }
 
-// stopsRepeat reports whether a try or an apply finds that its branch is posted.
-func (b *bank) stopsRepeat(row *barrierRow) bool {
-	rules := b.w.opt.Rules
-	return !row.replaced || row.hasOutcome() && !rules.RepeatIgnoresOutcome || row.lost != LostEntry && !rules.RepeatIgnoresEntry
-}
-
 // stopsCancel reports whether a cancel finds that its branch is posted. It would otherwise count as an empty cancel.
 // It reads the entry and the outcome, of which at most one is lost.
 func (b *bank) stopsCancel(row *barrierRow) bool {
