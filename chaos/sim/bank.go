@@ -8,7 +8,6 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
-	"github.com/lockstep-tx/lockstep/internal/repeat"
 	"github.com/lockstep-tx/lockstep/region/failover/recovery"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
@@ -143,10 +142,10 @@ func (b *bank) act(c *engine.Call) txn.Outcome {
 // try holds a debit; a credit needs no room.
 func (b *bank) try(c *engine.Call, row *barrierRow, amount int64) txn.Outcome {
 	a := b.accounts[c.Account]
-	switch verdict := b.decide(tryDelivery, row); {
-	case verdict == repeat.Cancelled:
+	switch runs, isCancelled := b.runs(tryCall, row); {
+	case isCancelled:
 		return txn.Refused
-	case row != nil && verdict == repeat.Proceed && a.posted-a.held >= -amount: // It runs as a new try.
+	case row != nil && runs && a.posted-a.held >= -amount: // It runs as a new try.
 	case row != nil && (!row.applied || !b.w.opt.Rules.TryAgain):
 		return txn.Done
 	case amount < 0 && b.fences[c.AccountSlot].blocked, amount < 0 && a.posted-a.held < -amount:

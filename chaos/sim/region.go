@@ -8,7 +8,6 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/coordinator/store/memstore"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
-	"github.com/lockstep-tx/lockstep/internal/repeat"
 	"github.com/lockstep-tx/lockstep/region/failover/recovery"
 	"github.com/lockstep-tx/lockstep/region/posting"
 	"github.com/lockstep-tx/lockstep/region/slot"
@@ -234,7 +233,7 @@ func (r *region) copiesBack(origin, n int, seq uint64) {
 func (b *bank) postOne(gid txn.Gid, id txn.BranchID, name string, amount int64) {
 	row := b.rows[rowKey(gid, id)]
 	isHeld := row != nil && row.state == rowTried
-	if !isHeld && b.decide(applyDelivery, row) == repeat.Proceed {
+	if runs, _ := b.runs(applyCall, row); runs && !isHeld {
 		b.rows[rowKey(gid, id)] = &barrierRow{gid: gid, branch: id, account: name, amount: amount, state: rowConfirmed, form: form{replaced: b.replaces}}
 		a := b.accounts[name]
 		a.posted += amount

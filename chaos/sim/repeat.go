@@ -1,41 +1,40 @@
 package sim
 
 import (
-	"github.com/lockstep-tx/lockstep/internal/repeat"
 	"github.com/lockstep-tx/lockstep/participants/barrier"
+	"github.com/lockstep-tx/lockstep/participants/replicated/repeatmodel"
+	"github.com/lockstep-tx/lockstep/region/protocol"
 )
 
-// This file lets the product's repeat.Decide choose whether a bank runs a try or an apply.
+// This file lets the SDK's own verdict on repeats choose whether a bank runs a try or an apply.
 
 var (
-	tryDelivery   = repeat.Of(&barrier.Call{Op: barrier.OpTry})
-	applyDelivery = repeat.Of(&barrier.Call{Op: barrier.OpConfirm, Apply: true, Resent: true})
+	tryCall   = &barrier.Call{Op: barrier.OpTry}
+	applyCall = &barrier.Call{Op: barrier.OpConfirm, Apply: true, Resent: true}
 )
 
-// decide returns the verdict on a delivery. row is nil if the bank has never seen the branch.
-// Every account is small and uncompacted, and no hold is ever lost, so all facts are known at once.
-func (b *bank) decide(d repeat.Delivery, row *barrierRow) repeat.Verdict {
-	facts := repeat.Facts{Fingerprint: 1, IsSmall: true, LostHold: repeat.No, History: repeat.History{Source: repeat.Fresh}}
+// runs is repeatmodel.Runs. row is nil if the bank has never seen the branch.
+func (b *bank) runs(call *barrier.Call, row *barrierRow) (runs, isCancelled bool) {
+	var branch repeatmodel.Branch
 	switch {
 	case row == nil:
 	case row.state == rowTried:
-		facts.Entry = repeat.Held
+		branch.Entry = protocol.Pending
 	case row.state != rowConfirmed:
-		facts.Entry = repeat.Voided
+		branch.Entry = protocol.Voided
 	default:
-		b.addPosting(&facts, row)
+		branch = b.posting(row)
 	}
-	return repeat.Decide(d, facts)
+	return repeatmodel.Runs(call, branch)
 }
 
-// addPosting adds what is left of a posted branch. Barrier rows stop a repeat as an outcome line does.
-func (b *bank) addPosting(facts *repeat.Facts, row *barrierRow) {
+// posting returns what is left of a posted branch. Barrier rows stop a repeat as an outcome line does.
+func (b *bank) posting(row *barrierRow) (left repeatmodel.Branch) {
 	rules := b.w.opt.Rules
-	facts.HasOutcome = !row.replaced || row.hasOutcome() && !rules.RepeatIgnoresOutcome
-	switch {
-	case row.lost == LostEntry:
-		facts.History.Lost = repeat.Loss{Sum: facts.Fingerprint, Count: 1}
-	case !rules.RepeatIgnoresEntry:
-		facts.Entry = repeat.Posted
+	left.HasOutcome = !row.replaced || row.hasOutcome() && !rules.RepeatIgnoresOutcome
+	left.IsEntryLost = row.lost == LostEntry
+	if !left.IsEntryLost && !rules.RepeatIgnoresEntry {
+		left.Entry = protocol.Posted
 	}
+	return left
 }

@@ -8,10 +8,10 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/lockstep-tx/lockstep/internal/repeat"
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
 	"github.com/lockstep-tx/lockstep/participants/internal/outcome"
+	"github.com/lockstep-tx/lockstep/participants/internal/repeat"
 	"github.com/lockstep-tx/lockstep/participants/internal/wholebatch"
 )
 

@@ -6,9 +6,9 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/lockstep-tx/lockstep/internal/repeat"
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
+	"github.com/lockstep-tx/lockstep/participants/internal/repeat"
 )
 
 // This file reads the facts that a batch's inquiries need, with one statement for many accounts. After a failover nearly every call

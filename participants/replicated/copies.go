@@ -5,8 +5,8 @@ import (
 	"context"
 	"slices"
 
-	"github.com/lockstep-tx/lockstep/internal/repeat"
 	"github.com/lockstep-tx/lockstep/participants/internal/outcome"
+	"github.com/lockstep-tx/lockstep/participants/internal/repeat"
 )
 
 // This file adds another region's entries to an account, in a handover or a recovery.

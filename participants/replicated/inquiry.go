@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"log/slog"
 
-	"github.com/lockstep-tx/lockstep/internal/repeat"
 	"github.com/lockstep-tx/lockstep/participants/barrier"
+	"github.com/lockstep-tx/lockstep/participants/internal/repeat"
 )
 
 // This file asks repeat.Decide about one branch, reads the facts that it needs, and carries out the verdicts that move no money.

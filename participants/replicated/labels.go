@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/lockstep-tx/lockstep/internal/repeat"
+	"github.com/lockstep-tx/lockstep/participants/internal/repeat"
 )
 
 // This file keeps the record's Revision at or above the label of every posting. That is repeat.Facts.HighestLabel.

@@ -7,9 +7,9 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/lockstep-tx/lockstep/internal/repeat"
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/internal/outcome"
+	"github.com/lockstep-tx/lockstep/participants/internal/repeat"
 )
 
 // This file reads the facts that show whether a compacted branch has lost its outcome row.

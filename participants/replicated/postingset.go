@@ -10,7 +10,7 @@ import (
 
 	"github.com/bits-and-blooms/bloom/v3"
 
-	"github.com/lockstep-tx/lockstep/internal/repeat"
+	"github.com/lockstep-tx/lockstep/participants/internal/repeat"
 )
 
 // This file is what a process remembers of one account's postings. It supplies repeat.Memory and a cached repeat.History.

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lockstep-tx/lockstep/internal/repeat"
+	"github.com/lockstep-tx/lockstep/participants/internal/repeat"
 )
 
 func TestARememberedSetCountsOnlyWhileItMatchesTheRecord(t *testing.T) {
