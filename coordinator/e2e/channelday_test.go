@@ -91,6 +91,10 @@ func newChannelDay(t *testing.T, database map[string][]string) *channelDay {
 		"subscribers": m{"points": m{"url": d.subscriber.receiver.URL}},
 		"risk":        []m{{"name": "blocked", "when": "payer == 'mallory'", "action": "deny"}, {"name": "abroad", "when": "country == 'FR'", "action": "challenge"}},
 	})
+	// West would otherwise use its cached default settings for up to a second after these have replicated.
+	eventually(t, time.Minute, "west has read the settings", func() bool {
+		return bytes.Contains(d.operate("west", "GET", "/settings", nil), []byte("card-backup"))
+	})
 	for _, id := range []string{d.accounts.staying[1], d.accounts.west[1]} {
 		c := newMerchantClient(t, id, key.Public().(ed25519.PublicKey), public)
 		d.merchants = append(d.merchants, c)
