@@ -67,6 +67,9 @@ func TestPaymentsOnTwoDatabases(t *testing.T) {
 	location := filepath.Join(root, "backup")
 	databases := []string{"--participant-db", "payments.0=sqlite:" + dir("east", 0) + "/merchant.db", "--participant-db", "payments.1=sqlite:" + dir("east", 1) + "/merchant.db"}
 	runCLI(t, 0, "participant-payments.1.dump", a.backupArgs("create", location, "east", databases...)...)
+	transfers := a.pay(1)
+	transfers.payMore(5)
+	transfers.end(time.Minute, nil) // The wallet's database in the backup now lacks commits, so the catch-up must wait for its recovery.
 
 	a.killRegion("east")
 	a.east.kill()
