@@ -1,31 +1,43 @@
 // Package repeat decides whether a replicated account has already posted a branch. It is pure.
 //
-// A try holds a branch's money, and a confirm posts that hold. An apply posts the branch from its transaction's record, with or
-// without a hold. Any of them may arrive again, at any time and from another sender.
+// A branch is one account's part of a transaction. The transaction's id (gid) and a branch id identify it.
+// Every region has the account, and the one that takes its tries is its home.
+//
+//   - A try holds a branch's money, and a confirm posts that hold.
+//   - An apply posts the branch from the coordinator's journal, with or without a hold.
+//   - A settlement confirms a hold by its ids alone, after a failover has lost the rest of the transaction.
+//   - A copy is another region's entry, which a handover or a recovery brings.
+//
+// Any of them may arrive again, at any time and from another sender. A sender that knows this to be possible marks its delivery:
+// as resent, as a rerun of the gid, as a repair, or as the restoring of an entry. delivery.go and facts.go describe each field.
 //
 // # What an account stores
 //
 // One local transaction, under the account's lock, moves a branch's money and writes three proofs of that:
-//  1. The barrier's rows, or an outcome line in their place. The barrier answers a call that finds its rows, before Decide is asked.
+//  1. The barrier's rows, one for each call that has run, or their shorter and permanent form, an outcome line.
+//     The barrier answers a call that finds its rows, before Decide is asked.
 //  2. The branch's entry, which says held, posted or voided.
 //  3. The account's checksummed record. It has the number of its postings, the sum of their fingerprints and their highest label.
-//     A fingerprint is a 64-bit hash of the branch. A label is the time at which its transaction began, as every sender names it.
+//     A fingerprint is a 64-bit hash of the branch. A label is the time at which its transaction began, and every sender gives the same.
 //
 // # Why a repeated confirm posts once
 //
 // After a restore. A backup is one past state of the database, so it has a posting's money and all three proofs, or none of them.
-// With them, part 1 of the rules answers the repeat. Without them, the repeat is the only posting that this database has.
+// With them, part 1 of the rules answers the repeat. Without them, the repeat is this database's first posting of the branch.
+// If the backup lacks the hold too, the confirm fails, and the recovery's apply makes that first posting.
 // What a process remembers cannot mislead it: a memory counts only while its fingerprints add up to the locked record.
 //
-// After a compaction. The transaction that deletes an entry writes a permanent outcome line, and adds it to the tally of its
-// group of lines. That line then stands for the entry, so part 1 still answers. The record keeps the compacted share of its sum.
+// After a compaction. The transaction that deletes an entry writes a permanent outcome line. That line then stands for the entry,
+// so part 1 still answers. Lines are stored in groups, and a group's tally counts them. The record sums the compacted postings apart.
 //
 // After a failover. Every region has its own copy of the account, with its own proofs. The old home's confirm, replication's apply
-// and the new home's takeover all name the same branch. Whichever reaches a database first posts there, and part 1 answers the rest.
-// If the failover has lost the transaction's record, a client may run the same gid again under a new label. Part 1 reads no label.
+// and the new home's apply all name the same branch. Whichever reaches a database first posts there, and part 1 answers the rest.
+// If the failover has lost the transaction, a client may run the same gid again under a new label. Part 1 finds a posting by its
+// gid and branch id, whatever its label.
 //
 // None of that depends on a clock, or on what a sender says. Parts 2 to 4 matter only if the first two proofs were deleted by SQL,
 // or restored apart from the record. They then compare the record with the entries, and stop the account if that is inconclusive.
+// A stopped account fails such calls until it is repaired. A blocked account, by contrast, differs from another region's.
 // The rules that say "Limit" are the only ways to a second posting, and each needs such a loss.
 package repeat
 
@@ -68,8 +80,8 @@ var rules = []rule{
 	// An outcome line and a posted entry are each written with the money, and a posting is final. Either one proves the posting.
 	{"outcome", AlreadyAnswered, func(s *situation) bool { return s.HasOutcome }},
 	{"posted entry", AlreadyPosted, func(s *situation) bool { return s.Entry == Posted }},
-	// A cancel is final too, unless a settlement removes it. A settlement cannot remove a compacted cancel's line, so that line
-	// stops only tries and holds. The barrier stops the postings.
+	// A cancel is final too, unless a recovery removes it because another region has committed the transaction. A recovery cannot
+	// remove a compacted cancel's line, so that line must let its apply pass. The barrier's rows stop every other posting.
 	{"voided entry", Cancelled, func(s *situation) bool { return s.Entry == Voided }},
 	{"compacted cancel", Cancelled, func(s *situation) bool { return s.Entry == VoidedAndCompacted && s.holds() && !s.isCopy() }},
 	{"pending entry", AlreadyHeld, func(s *situation) bool { return s.Entry == Held && s.holds() }},
@@ -118,7 +130,7 @@ var rules = []rule{
 	// HighestLabel covers the compacted postings too, so a delivery that was doubted only for its rows is none of them.
 	{"new label", Proceed, func(s *situation) bool { return s.hasNewLabel() && !s.isMarked() && !s.ChecksEveryPosting }},
 	{"read the compaction", NeedCompaction, func(s *situation) bool { return !s.Compaction.IsRead }},
-	// A try may have run while the line was lost, and the line may be back. It names no amount, so the hold may be a repeat or
+	// A try may have run while the line was lost, and the line may be back. The line names no amount, so the hold may be a repeat or
 	// another request. Posting the former moves its money twice, and releasing the latter lets its other branches post alone.
 	// A recovery is the exception, because it copies the lines before the postings that they describe.
 	{"read the line behind a hold", NeedCompactedBehindHold, func(s *situation) bool { return s.mayHideOutcome() && s.CompactedBehindHold == Unread }},
@@ -150,7 +162,8 @@ var doubts = []doubt{
 	// A second run has a new label, and an older release has recorded no labels. So senders mark what may follow another delivery.
 	// If the branch is held, its try had the mark, and was compared then.
 	{"marked", func(s *situation) bool { return s.isMarked() && s.Entry != Held }},
-	// A client's try has no marks, so its posting makes up for that. Every apply to a promoted account is resent, which is no sign.
+	// A client's try has no marks, so its posting makes up for that. After a failover, every apply at the new home is marked as
+	// resent, so that mark is ignored here.
 	{"marked after a client's try", func(s *situation) bool { return s.IsClientsHold && (s.isRerun || s.repairs() || s.kind == settlement) }},
 	// An older coordinator sends neither labels nor marks. Its confirm is trusted only for its own try, and only in the slot's
 	// first epoch, because no failover has lost a record by then.
