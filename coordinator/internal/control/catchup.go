@@ -31,12 +31,19 @@ func (s Membership) CatchUp(ctx context.Context, a Actor, region string, wait ti
 	if slices.ContainsFunc(owners[:], func(o slot.Owner) bool { return o.LostBy(dep.Index(region)) != 0 }) {
 		return fail(RecoveryIncomplete, Action{Kind: ShowStatus}, "recovery from the failover of %s is incomplete; if it was restored from a backup, run lockstep region abandon first", region)
 	}
-	if ownedBy(owners, region) == 0 { // A restored database refuses the account definitions until it is recovered.
-		if err := s.registry.awaitReplicas(ctx, a, region, wait, progress); err != nil {
-			return err
+	awaitReplicas := func() error {
+		if ownedBy(owners, region) > 0 {
+			return nil
 		}
+		return s.registry.awaitReplicas(ctx, a, region, wait, progress)
+	}
+	if err := awaitReplicas(); err != nil { // A restored database refuses the account definitions until it is recovered.
+		return err
 	}
 	if err := s.refill(ctx, a, region, wait, progress); err != nil {
+		return err
+	}
+	if err := awaitReplicas(); err != nil { // A new region's coordinators may not have known its endpoints before.
 		return err
 	}
 	if err := s.checkLostTransactions(ctx, a, region, progress); err != nil {
