@@ -45,7 +45,7 @@ func (w *work) restore(branches []Branch) error {
 	for _, label := range []string{RestoredLabel, BalancedLabel, MayRepeatLabel} {
 		w.s.Labels = withLabel(w.s.Labels, label)
 	}
-	// Without this label, a failed region that returns with an older release also takes the record for a client's balanced repeat.
+	// Supersedes is false for a record with this label, also in older releases, and both versions would then be posted.
 	delete(w.s.Labels, RebuiltLabel)
 	return nil
 }

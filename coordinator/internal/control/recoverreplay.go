@@ -220,7 +220,7 @@ func (r *RecoveryRun) requireReplayed(ctx context.Context, participants []regist
 	}
 	next := "Then repeat the recovery"
 	if unverifiable {
-		next += ". If a transaction is still listed after its repeat has answered \"committed\", its participant cannot verify it: " +
+		next += ". If a transaction is still listed after its repeat has answered \"committed\" or was refused as another request, its participant cannot verify it: " +
 			"accept it with lockstep region catch-up, and repeat the recovery without --disks-lost"
 	}
 	return fail(Incomplete, Action{}, "%d lost transactions need their clients' requests, with the same gid or idempotency key. %s. %s", len(cases), cases[0], next)

@@ -70,6 +70,10 @@ func TestARebuiltTransactionCommitsOnlyIfItsTotalsStayExact(t *testing.T) {
 		"01 -5 posted, 02 5 posted, 03 -5 tried, 04 5 tried": {"refused", "refused"},
 		"01 -10 tried, 02 5 posted, 02 5 posted, 03 5 tried": {"3 restored", "3 restored"}, // A replica has the posting too.
 		"01 -10 tried, 02 4 posted, 02 6 tried":              {"refused", "refused"},
+		"01 -5 posted, 02 5 held, 03 -5 tried, 04 5 tried":   {"refused", "refused"},
+		"01 -5 tried, 02 5 tried, 03 -9 tried, 04 9 tried":   {"refused", "refused"},
+		"01 -5 tried, 02 5 posted, 03 0 tried":               {"3 restored", "3 restored"},
+		"01 -5 posted, 02 5 posted, 03 0 tried":              {"3 restored", "3 restored"},
 		"02 215 held":                                        {"refused", "by ids"},
 		"01 -215 held, 02 215 held":                          {"by ids", "by ids"},
 		"02 215 held, 03 5 posted":                           {"by ids", "by ids"},

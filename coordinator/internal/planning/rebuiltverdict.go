@@ -91,7 +91,7 @@ func (s survivors) String() string {
 //     Without that proof, the known branches must balance by themselves. A service that declares no conserved quantity has no totals
 //     that a coordinator checks, so its record is posted whole, as it would have been without the failover.
 //   - A client can make any hold under any id, before or after the failover. Its holds therefore never commit by their ids. They commit
-//     with their own payloads, together with every posted branch, and only if all of those balance; see txn.Restored.
+//     with their own payloads, together with every posted branch, and only if all of those balance and no part of them does; see txn.Restored.
 func judgeRebuilt(s *txn.State, found survivors) (*txn.Restored, error) {
 	isClients := func(e survivingEntry) bool { return e.ByClient }
 	if s.Labels[txn.ClientHoldsLabel] != "" || slices.ContainsFunc(found.entries, isClients) {
@@ -127,13 +127,31 @@ func restoreWhole(s *txn.State, found survivors) (*txn.Restored, error) {
 	if err := requireZeroSum(found.entries); err != nil {
 		return nil, err
 	}
-	// Holds that complete the postings belong with them. Holds beside a whole transfer may be the same payment under other ids.
-	posted := slices.DeleteFunc(slices.Clone(found.entries), func(e survivingEntry) bool { return !e.IsPosted })
-	isPostedWhole := len(posted) > 0 && requireZeroSum(posted) == nil
-	if isPostedWhole && len(posted) < len(found.entries) {
-		return nil, errors.New("its posted branches balance without its holds, which may belong to another request")
+	if err := requireIndivisible(found.entries); err != nil {
+		return nil, err
 	}
 	return &txn.Restored{Branches: branchesOf(found.entries)}, nil
+}
+
+// requireIndivisible fails if a part of some balanced entries balances too. The rest may then be the same payment under other ids.
+func requireIndivisible(entries []survivingEntry) error {
+	const comparedMax = 12 // Every subset is added up.
+	moving := slices.DeleteFunc(slices.Clone(entries), func(e survivingEntry) bool { return requireZeroSum([]survivingEntry{e}) == nil })
+	if len(moving) > comparedMax {
+		return fmt.Errorf("%d of its branches move money, and at most %d can be checked", len(moving), comparedMax)
+	}
+	for subset := 1; subset < 1<<len(moving)-1; subset++ {
+		var part []survivingEntry
+		for i, e := range moving {
+			if subset>>i&1 == 1 {
+				part = append(part, e)
+			}
+		}
+		if requireZeroSum(part) == nil {
+			return errors.New("some of its branches balance without the others, so it may combine two requests")
+		}
+	}
+	return nil
 }
 
 func branchesOf(entries []survivingEntry) (branches []txn.Branch) {
