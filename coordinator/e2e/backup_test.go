@@ -114,8 +114,12 @@ func (d *deployment) repeatAndAccept(lost client.Tx) {
 		if strings.HasPrefix(line, "{") {
 			noError(d.t, json.Unmarshal([]byte(line), &f))
 		}
-		if f.Gid == lost.Gid {
-			runCLI(d.t, 0, "", "drift", "decide", f.ID, "--accept", "--reason", "repeated", "--context", d.file)
+		if f.Gid != lost.Gid {
+			continue
+		}
+		if out, err := d.lockstep("drift", "decide", f.ID, "--accept", "--reason", "repeated", "--context", d.file); err != nil {
+			d.t.Logf("finding %s must have been closed by the scanner, because the repeat has a record: %s", f.ID, out)
+			runCLI(d.t, 0, `"status": "repaired"`, "drift", "show", f.ID, "-o", "json", "--context", d.file)
 		}
 	}
 }
