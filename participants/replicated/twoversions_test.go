@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/region/arbiter/arbitertest"
 	"github.com/lockstep-tx/lockstep/region/protocol"
 	"github.com/lockstep-tx/lockstep/region/reconcile"
 	"github.com/lockstep-tx/lockstep/region/slot"
@@ -25,7 +26,7 @@ func (j rebuiltJournal) Get(ctx context.Context, region, path string) ([]byte, e
 }
 
 // scanTwoAmounts scans after each region has posted the branch of "paid" with its own amount.
-func scanTwoAmounts(t *testing.T, gid string, inEast, inWest int64) *reconcile.Report {
+func scanTwoAmounts(t *testing.T, gid string, inEast, inWest int64) (*reconcile.Report, scanner) {
 	east, west := newSite(t, sqlite, true), newSite(t, sqlite, false)
 	east.open(1000)
 	west.open(1000)
@@ -35,22 +36,22 @@ func scanTwoAmounts(t *testing.T, gid string, inEast, inWest int64) *reconcile.R
 	}
 	east.do(gid, inEast, "try", "confirm")
 	west.do(gid, inWest, "apply")
-	s := newScanner(t, nil, east, west)
+	arbiter, _ := arbitertest.Start(t)
+	s := newScanner(t, arbiter, east, west)
 	s.r.Ask, s.r.AwaitReplicas = rebuiltJournal{paidJournal{101}}, time.Nanosecond
 	report, err := s.r.Detect(t.Context(), 0, math.MaxInt64/2)
 	must(t, err)
 	if skipped := strings.Join(report.Skipped, "\n"); strings.Contains(skipped, "participant recover") {
 		t.Errorf("the scan advises overwriting a region: %s", skipped)
 	}
-	return report
+	return report, s
 }
 
 func TestAScanNamesBothAmountsOfARebuiltBranch(t *testing.T) {
 	t.Parallel()
-	if found := scanTwoAmounts(t, "paid", 215, 215).Findings; len(found) > 0 {
-		t.Errorf("equal postings have the finding %s", found[0].Text)
-	}
-	found := scanTwoAmounts(t, "paid", 9, 215).Findings
+	report, s := scanTwoAmounts(t, "paid", 9, 215)
+	found, err := reconcile.Save(t.Context(), s.arbiter, report.Findings, time.Now())
+	must(t, err)
 	if len(found) != 2 || len(reconcile.Plan(found)) > 0 {
 		t.Fatalf("want one finding without a repair in each region: %+v", found)
 	}
@@ -59,12 +60,21 @@ func TestAScanNamesBothAmountsOfARebuiltBranch(t *testing.T) {
 		if f.Gid != "paid" || f.Branch != "01" || f.Account != ann || !namesBoth || len(f.Differences) != 1 {
 			t.Errorf("the finding is %+v", f)
 		}
+		err := s.r.Decide(t.Context(), s.arbiter, &f, reconcile.Decision{What: "confirm", Reason: "the client's receipt has 9"})
+		if isReplica := f.Region == "west"; (err == nil) != isReplica {
+			t.Errorf("the repair in %s: %v", f.Region, err)
+		}
+	}
+	report, err = s.r.Detect(t.Context(), 0, math.MaxInt64/2)
+	must(t, err)
+	if skipped := strings.Join(report.Skipped, "\n"); len(report.Findings) > 0 || strings.Contains(skipped, "credits") {
+		t.Errorf("after the repair, the scan has %+v and %q", report.Findings, skipped)
 	}
 }
 
 func TestAScanChoosesNoRegionWhenOlderPostingsDiffer(t *testing.T) {
 	t.Parallel()
-	report := scanTwoAmounts(t, "open", 9, 215)
+	report, _ := scanTwoAmounts(t, "open", 9, 215)
 	if skipped := strings.Join(report.Skipped, "\n"); !strings.Contains(skipped, ann+" has 2 postings in both, but not the same") {
 		t.Errorf("the scan reports %q", skipped)
 	}

@@ -37,6 +37,8 @@ func (f *Finding) Options() []string {
 		return []string{Accept, Again, Decided(f)}
 	case f.Class == Unreplicated && IsMend(f.Evidence):
 		return []string{Accept, Cancel}
+	case f.replacesPlan():
+		return []string{Accept, Confirm}
 	case WasPosted(f):
 		return []string{Accept} // what it moved is evened out by a payment
 	case Decided(f) != "":

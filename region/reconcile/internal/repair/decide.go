@@ -38,6 +38,9 @@ func (r *Repairer) Decide(ctx context.Context, a *arbiter.Arbiter, f *findings.F
 	case f.Class == findings.NeverTried, f.Class == findings.SetBack, f.Class == findings.LostConfirm, f.Class == findings.LostCancel:
 		status = findings.Repaired
 		outcome, err = r.AsDecided(ctx, f)
+	case f.Class == findings.LegAltered, f.Class == findings.WrongAccount:
+		status = findings.Repaired
+		outcome, err = r.atParticipant(ctx, f, protocol.Mend)
 	case f.Class == findings.EffectMissing:
 		status = findings.Repaired
 		outcome, err = r.atParticipant(ctx, f, protocol.Restore)
