@@ -26,7 +26,7 @@ type Late interface {
 const CommitIfHeld = "commit-if-held"
 
 // unverifiedWarning accompanies a commit that has skipped the check of a rebuilt transaction.
-const unverifiedWarning = "it is committed unverified; if a hold does not belong to the failed region's commit, offset it with a new transaction"
+const unverifiedWarning = "it is committed unverified; if a hold does not belong to the failed region's commit, the regions will differ until you correct them as docs/runbooks/in-doubt.md describes"
 
 // reasonBytesMax bounds a reason.
 const reasonBytesMax = 500

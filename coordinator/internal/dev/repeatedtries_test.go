@@ -113,7 +113,7 @@ func (r *carelessRun) awaitRebuilt() map[string]bool {
 }
 
 func (r *carelessRun) commitAsOperator(gid string) (string, error) {
-	return r.operate("tx", "resolve", gid, "--commit", "--reason", "the client saw a commit", "--region", "west")
+	return r.operate("tx", "resolve", gid, "--commit", "--reason", "the client saw a commit", "--region", "west", "-o", "json")
 }
 
 func TestAnOperatorsCommitOfRepeatedTriesPostsOneVersion(t *testing.T) {
@@ -137,6 +137,9 @@ func TestAnOperatorsCommitOfRepeatedTriesPostsOneVersion(t *testing.T) {
 		t.Logf("%s, %s: %.60q %v", c.repeat.Gid, c.repeat.Mistakes, out, err)
 		switch {
 		case err == nil:
+			if !strings.Contains(out, "The commit posts this version: branch") {
+				t.Errorf("the command does not say what it posts: %s", out)
+			}
 		case c.isIdentical:
 			t.Errorf("an identical repeat cannot be resolved: %v: %v", c.repeat, err)
 		case !strings.Contains(fmt.Sprint(out, err), "wait for the failed region"):

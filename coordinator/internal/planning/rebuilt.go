@@ -52,22 +52,48 @@ func (p *Planner) checkOperatorCommit(ctx context.Context, gid txn.Gid, decision
 	return decision, err
 }
 
-// checkRebuilt returns the branches to commit, or nil if the transaction may commit by its ids.
-func (p *Planner) checkRebuilt(ctx context.Context, s *txn.State) (*txn.Restored, error) {
-	table, owners := p.Participants(), p.Owners()
-	databases := survivingDatabases(table, owners, &txn.State{Gid: s.Gid})
+// readSurvivors asks every replicated database for its entries of a gid.
+func (p *Planner) readSurvivors(ctx context.Context, gid txn.Gid) (found survivors, _ error) {
+	owners := p.Owners()
+	databases := survivingDatabases(p.Participants(), owners, &txn.State{Gid: gid})
 	for _, h := range databases {
 		h.query.Describe = true
 	}
 	answered, err := p.askDatabases(ctx, owners, slices.Clone(databases))
 	if err != nil {
-		return nil, err
+		return found, err
 	}
-	facts := survivorsOf(answered)
+	found = survivorsOf(answered)
 	for _, h := range databases {
 		if !slices.Contains(answered, h) {
-			facts.silent = h.participant.Name + " in " + h.region
+			found.silent = h.participant.Name + " in " + h.region
 		}
+	}
+	return found, nil
+}
+
+// warnOfRebuilt returns the warnings for an operator's commit of a rebuilt transaction.
+func (p *Planner) warnOfRebuilt(ctx context.Context, s *txn.State) []string {
+	warnings := []string{"it was rebuilt from its surviving holds, and Lockstep has no payloads of other branches; " +
+		"it could not check that the transaction has all of its branches, or that the missing ones have funds"}
+	if !s.AwaitsPayloads() || !p.checksCommits(p.Participants()) {
+		return warnings
+	}
+	switch found, err := p.readSurvivors(ctx, s.Gid); {
+	case err != nil: // Only an unverified commit gets this far without an answer.
+		return append(warnings, "its accounts and amounts could not be read: "+err.Error())
+	case slices.ContainsFunc(found.entries, func(e survivingEntry) bool { return e.ByClient }):
+		return append(warnings, fmt.Sprintf("a client has made its holds, and may have altered its request. The commit posts this version: %s", found))
+	}
+	return warnings
+}
+
+// checkRebuilt returns the branches to commit, or nil if the transaction may commit by its ids.
+func (p *Planner) checkRebuilt(ctx context.Context, s *txn.State) (*txn.Restored, error) {
+	table, owners := p.Participants(), p.Owners()
+	facts, err := p.readSurvivors(ctx, s.Gid)
+	if err != nil {
+		return nil, err
 	}
 	restored, err := judgeRebuilt(s, facts)
 	if err == nil && restored != nil {
@@ -81,7 +107,7 @@ func (p *Planner) checkRebuilt(ctx context.Context, s *txn.State) (*txn.Restored
 
 // refuseRebuilt has CodePhase only if the failed region was given up. That code also permits an abort despite a confirmed branch.
 func refuseRebuilt(s *txn.State, cause string, mayReturn bool) error {
-	code, next := txn.CodeInDoubt, "wait for the failed region, whose record ends it. If its disks are gone, run lockstep region abandon first. If you cannot wait"
+	code, next := txn.CodeInDoubt, "wait for the failed region, whose record ends it. If its disks are gone, first run lockstep region abandon, without --require-posted. If you cannot wait"
 	if !mayReturn {
 		code, next = txn.CodePhase, "abort it, and compensate any posted branch as docs/runbooks/in-doubt.md describes. To commit it anyway"
 	}

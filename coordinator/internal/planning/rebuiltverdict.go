@@ -79,7 +79,10 @@ func (s survivors) String() string {
 	if len(s.entries) > listedMax {
 		parts = append(parts, fmt.Sprint(len(s.entries)-listedMax, " more"))
 	}
-	return cmp.Or(strings.Join(parts, "; "), "described none of its branches")
+	if len(parts) == 0 {
+		return "described none of its branches"
+	}
+	return strings.Join(parts, "; ") + " (amounts in minor units)"
 }
 
 // judgeRebuilt returns the branches to commit, or nil if the transaction may commit by its ids. The error says why it may not commit.

@@ -224,8 +224,7 @@ func (p *Planner) Cover(ctx context.Context, s *txn.State, isDryRun bool) (gaps 
 	case err != nil:
 		return nil, err
 	case isRebuilt(s):
-		return []string{"it was rebuilt from its surviving holds, and Lockstep has no payloads of other branches; " +
-			"it could not check that the transaction has all of its branches, or that the missing ones have funds"}, nil
+		return p.warnOfRebuilt(ctx, s), nil
 	case s.Mode != txn.ModeTCC || !p.checksCommits(table):
 		return []string{"its holds were not checked, because that needs a TCC transaction, replicated participants and commit checks"}, nil
 	}
