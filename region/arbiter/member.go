@@ -114,16 +114,13 @@ func Start(ctx context.Context, m Member) (*Running, error) {
 		cfg.ZapLoggerBuilder = embed.NewZapLoggerBuilder(etcdLogger(m.Log, logLevel))
 	}
 	var joining *newcomer
-	if m.Survive {
-		var err error
-		if joining, err = newNewcomer(cfg, cmp.Or(m.Log, slog.New(slog.DiscardHandler))); err == nil {
-			err = joining.prepare(ctx)
-		}
-		if err != nil {
-			return nil, fmt.Errorf("arbiter member %s: %w", m.Name, err)
-		}
+	var e *embed.Etcd
+	var err error
+	if !m.Survive {
+		e, err = embed.StartEtcd(cfg)
+	} else if joining, err = newNewcomer(cfg, cmp.Or(m.Log, slog.New(slog.DiscardHandler))); err == nil {
+		e, err = joining.start(ctx)
 	}
-	e, err := embed.StartEtcd(cfg)
 	if err != nil {
 		return nil, fmt.Errorf("start arbiter member %s in %s: %w", m.Name, cfg.Dir, err)
 	}

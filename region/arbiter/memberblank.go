@@ -48,13 +48,15 @@ type newcomer struct {
 	// own is its peer URL, and others has those of the other members.
 	own    string
 	others []string
+	// cluster has the configured members as NAME=URL.
+	cluster []string
 	// id is set once it was added as a learner.
 	id uint64
 }
 
 func newNewcomer(cfg *embed.Config, log *slog.Logger) (n *newcomer, err error) {
-	n = &newcomer{cfg: cfg, log: log, own: cfg.AdvertisePeerUrls[0].String()}
-	for entry := range strings.SplitSeq(cfg.InitialCluster, ",") {
+	n = &newcomer{cfg: cfg, log: log, own: cfg.AdvertisePeerUrls[0].String(), cluster: strings.Split(cfg.InitialCluster, ",")}
+	for _, entry := range n.cluster {
 		if name, address, _ := strings.Cut(entry, "="); name != cfg.Name {
 			n.others = append(n.others, address)
 		}
@@ -63,6 +65,22 @@ func newNewcomer(cfg *embed.Config, log *slog.Logger) (n *newcomer, err error) {
 		n.tls, err = cfg.ClientTLSInfo.ClientConfig()
 	}
 	return n, err
+}
+
+// start starts etcd once that is safe. etcd refuses to join if the list of members has changed since prepare read it.
+// Each other member can cause that once, by removing its old id.
+func (n *newcomer) start(ctx context.Context) (*embed.Etcd, error) {
+	for attempt := 0; ; attempt++ {
+		if err := n.prepare(ctx); err != nil {
+			return nil, err
+		}
+		e, err := embed.StartEtcd(n.cfg)
+		mayBeOutdated := err != nil && n.id != 0 && attempt < len(n.others)
+		if !mayBeOutdated {
+			return e, err
+		}
+		n.log.Warn("this member could not join, and reads the list of members again", "err", err)
+	}
 }
 
 // prepare returns when etcd may start. It does nothing if the member has a log.
@@ -141,6 +159,7 @@ func (n *newcomer) answerBlank() (stop func() error, err error) {
 func (n *newcomer) decide(ctx context.Context) error {
 	var silent error
 	var endpoints []string
+	var listed []listedMember
 	isKnown, isListed := false, true
 	for _, peer := range n.others {
 		members, err := n.membersAt(ctx, peer)
@@ -150,6 +169,8 @@ func (n *newcomer) decide(ctx context.Context) error {
 		i := slices.IndexFunc(members, func(m listedMember) bool { return slices.Contains(m.PeerURLs, n.own) })
 		isKnown = isKnown || i < 0 || members[i].IsLearner || len(members[i].ClientURLs) > 0
 		isListed = isListed && i >= 0 && members[i].ID == n.id
+		isListed = isListed && (listed == nil || n.clusterOf(listed) == n.clusterOf(members))
+		listed = members
 		for _, m := range members {
 			if slices.Contains(m.PeerURLs, peer) && !m.IsLearner {
 				endpoints = append(endpoints, m.ClientURLs...)
@@ -158,7 +179,8 @@ func (n *newcomer) decide(ctx context.Context) error {
 	}
 	switch {
 	case n.id != 0 && isKnown && isListed: // etcd takes its id from the first member that answers.
-		n.cfg.ClusterState = embed.ClusterStateFlagExisting
+		n.cfg.ClusterState, n.cfg.InitialCluster = embed.ClusterStateFlagExisting, n.clusterOf(listed)
+		n.log.Info("this member joins", "cluster", n.cfg.InitialCluster)
 		return nil
 	case isKnown:
 		if err := n.replace(ctx, endpoints); err != nil {
@@ -168,6 +190,14 @@ func (n *newcomer) decide(ctx context.Context) error {
 		return silent
 	}
 	return errors.New("not every member has heard of its new id")
+}
+
+// clusterOf returns the configured members that are listed, in the form of etcd's initial cluster.
+func (n *newcomer) clusterOf(members []listedMember) string {
+	return strings.Join(slices.DeleteFunc(slices.Clone(n.cluster), func(entry string) bool {
+		_, peer, _ := strings.Cut(entry, "=")
+		return !slices.ContainsFunc(members, func(m listedMember) bool { return slices.Contains(m.PeerURLs, peer) })
+	}), ",")
 }
 
 // membersAt returns nil for a blank member.

@@ -16,6 +16,9 @@ import (
 )
 
 // This file gives a member that has lost its log a new id. A majority commits each step, and a new start resumes after any.
+//
+// Several members may do so at once. Each removes only its own old id, which can no longer vote, so a majority never gets harder
+// to reach. etcd admits one learner, so they join one after the other, and the others may be absent from the list meanwhile.
 
 // replacementMethods are those that a member may call at the others, whatever its certificate's role.
 var replacementMethods = []string{"/etcdserverpb.KV/Range", "/etcdserverpb.Cluster/MemberList", "/etcdserverpb.Cluster/MemberRemove", "/etcdserverpb.Cluster/MemberAdd"}
@@ -61,7 +64,7 @@ func (n *newcomer) replace(ctx context.Context, endpoints []string) (err error) 
 	return nil
 }
 
-// findSelf returns 0 if the member is not listed. It fails unless the others are exactly those of its configuration.
+// findSelf returns 0 if the member is not listed. It fails if the list has a member that its configuration lacks.
 func (n *newcomer) findSelf(members []*pb.Member) (id uint64, _ error) {
 	var others []string
 	for _, m := range members {
@@ -71,7 +74,8 @@ func (n *newcomer) findSelf(members []*pb.Member) (id uint64, _ error) {
 			others = append(others, m.PeerURLs...)
 		}
 	}
-	if slices.Sort(others); !slices.Equal(others, slices.Sorted(slices.Values(n.others))) {
+	isForeign := func(peer string) bool { return !slices.Contains(n.others, peer) }
+	if slices.ContainsFunc(others, isForeign) {
 		return 0, fmt.Errorf("the other members are %v, but --cluster has %v", others, n.others)
 	}
 	return id, nil
