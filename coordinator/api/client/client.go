@@ -39,6 +39,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
@@ -170,8 +171,13 @@ func WithDialOptions(extra ...grpc.DialOption) Option {
 	return func(o *options) { o.extra = append(o.extra, extra...) }
 }
 
+// pings detect a frozen coordinator behind a proxy that keeps the connection open. Released coordinators close a connection
+// that pings more often than every five seconds.
+var pings = keepalive.ClientParameters{Time: 10 * time.Second, Timeout: 5 * time.Second}
+
 // Dial makes a Client for the gRPC address of a coordinator (host:port). It sends nothing: the first call connects.
-// If the connection is lost, the Client tries to connect again about once a second.
+// If the connection is lost, the Client tries to connect again about once a second. It closes a connection that
+// stays silent for 15 seconds during a call, and the call fails with a Retryable error.
 func Dial(addr string, opts ...Option) (*Client, error) {
 	var o options
 	for _, f := range opts {
@@ -181,7 +187,7 @@ func Dial(addr string, opts ...Option) (*Client, error) {
 	if o.tls != nil {
 		creds = credentials.NewTLS(o.tls)
 	}
-	dial := append([]grpc.DialOption{grpc.WithTransportCredentials(creds), grpc.WithDisableServiceConfig(), reconnect.EverySecond()}, o.extra...)
+	dial := append([]grpc.DialOption{grpc.WithTransportCredentials(creds), grpc.WithDisableServiceConfig(), reconnect.EverySecond(), grpc.WithKeepaliveParams(pings)}, o.extra...)
 	if o.tls == nil && !o.inTheClear && !onThisMachine(addr) {
 		if o.token != "" {
 			return nil, fmt.Errorf("dial coordinator %s: %w", addr, ErrTokenInTheClear)
