@@ -11,9 +11,10 @@ from collections.abc import Mapping
 from concurrent.futures import Future, wait
 from contextlib import suppress
 from dataclasses import dataclass
-from http.client import HTTPConnection, HTTPException, HTTPSConnection
+from http.client import HTTPS_PORT, HTTPConnection, HTTPException
 from urllib.parse import urlsplit
 
+from ._connect import connect
 from ._json import Json, decode_object
 
 # Servers and proxies close idle connections, and a request on a closed one has an unknown outcome.
@@ -42,6 +43,23 @@ class NoAnswerError(Exception):
     def __init__(self, message: str, sent: bool = True) -> None:
         super().__init__(message)
         self.sent = sent
+
+
+class _Connection(HTTPConnection):
+    def connect(self) -> None:
+        self.sock = connect(self.host, self.port, self.timeout)
+
+
+class _SecureConnection(_Connection):
+    default_port = HTTPS_PORT
+
+    def __init__(self, host: str, tls: ssl.SSLContext) -> None:
+        super().__init__(host)
+        self._tls = tls
+
+    def connect(self) -> None:
+        super().connect()
+        self.sock = self._tls.wrap_socket(self.sock, server_hostname=self.host)
 
 
 @dataclass(frozen=True)
@@ -101,7 +119,7 @@ class Endpoint:
                 if idle.pid == os.getpid() and idle.until > time.monotonic():
                     return idle.connection
                 idle.connection.close()
-        return HTTPSConnection(self._host, context=self._tls) if self._tls else HTTPConnection(self._host)
+        return _SecureConnection(self._host, self._tls) if self._tls else _Connection(self._host)
 
     def _run(self, connection: HTTPConnection, request: Request, connected: Future[socket.socket], answer: Future[Response]) -> None:
         try:
