@@ -350,13 +350,16 @@ func (r *Runner) adoptions(ctx context.Context) {
 		status := AdoptionStatus{Adopted: make(map[int]slot.Epoch, len(r.AdoptionStatus().Adopted)), Failed: map[int]string{}}
 		for _, part := range adoptionParts(moves) {
 			err := r.regions.Adopt(ctx, part)
+			var adopted []int
 			for _, m := range part {
 				if cause := adoptionFailure(err, m.Slot); cause != nil {
 					status.Failed[m.Slot] = cause.Error()
 				} else {
 					done[m.Slot] = at{m.Owner.Epoch, atLoss(m.Owner, losses)}
+					adopted = append(adopted, m.Slot)
 				}
 			}
+			r.wakeCalls(adopted)
 			if err == nil {
 				r.cfg.Log.Info("accounts adopted", "slots", len(part), "first", part[0].Slot)
 			} else if ctx.Err() == nil {

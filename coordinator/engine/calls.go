@@ -40,7 +40,7 @@ func (c *Core) call(e *entry, inv txn.Invoke) *Call {
 		Gid: s.Gid, Slot: e.slot.n, Term: e.slot.term, Epoch: e.slot.epoch, Mode: s.Mode, Branch: inv.Branch, Op: inv.Op,
 		AccountSlot: e.slot.n, AccountEpoch: e.slot.epoch,
 		OpWord: inv.Op.String(), Attempt: inv.Attempt, Protocol: s.Opt.Protocol, Headers: s.Opt.Headers, Timeout: s.RequestTimeout(),
-		Global: s.Opt.Durability == txn.Global, Native: s.Digest != "", BegunAt: s.BegunAt,
+		Global: s.Opt.Durability == txn.Global, Native: s.Digest != "", BegunAt: s.BegunAt, homeChanges: c.homes.count,
 	}
 	if inv.Op == txn.OpQuery || inv.Op == txn.OpCallback {
 		call.URL = s.QueryURL
@@ -117,6 +117,7 @@ func (c *Core) Replied(at int64, r CallResult) {
 		At: at, Epoch: hs.epoch, Branch: r.Call.Branch, Op: r.Call.Op, Attempt: r.Call.Attempt, Outcome: r.Outcome,
 		Text: r.Text, Result: r.Result, RetryAfterMillis: r.RetryAfter.Milliseconds(), Promoted: r.Call.Promoted, Rejected: r.Rejected, Report: r.Report, Unsent: r.Unsent,
 	}, nil)
+	c.notePause(at, e, &r)
 	fails := 0
 	if r.Outcome != txn.Done && r.Outcome != txn.Deferred {
 		fails = e.tx.State.MaxFails()

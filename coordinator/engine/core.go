@@ -83,6 +83,7 @@ type Core struct {
 	lagging error            // why begins of regional durability are refused; nil while they are not
 	out     Output
 	sharing sharing
+	homes   homeChanges
 
 	// recovering reports whether a failed region may have unknown decisions in a slot. It is nil without regions.
 	recovering func(n int) bool
@@ -138,6 +139,8 @@ type entry struct {
 	gates             []gate
 	waiting           []*pending
 	timer             timer
+	// paused lists the branches whose last call failed; see waking.go.
+	paused []pausedCall
 	// original is the failed region's record of a transaction that was rebuilt from its participants. It is not stored.
 	original *txn.State
 	// keptOpen counts the branches that this holder has stored in the arbiter before the decision.

@@ -258,6 +258,9 @@ type Call struct {
 	WantResult bool
 	// MayWait lets the call wait up to ShareWait for the next batch to its participant.
 	MayWait bool
+
+	// homeChanges is homeChanges.count when the call was made.
+	homeChanges uint64
 }
 
 // BegunMark returns the value of the header Lockstep-Begun, or "". An unknown time becomes the earliest one for a confirm

@@ -46,6 +46,8 @@ type place struct {
 
 	ended func() (string, error) // nil: no other region has the end of anything
 
+	adopting chan struct{} // if set, Adopt waits until it is closed
+
 	hangs atomic.Bool // a participant does not answer a release
 	deaf  atomic.Bool // it has heard of owners, and not yet of the seals under which slots were taken
 
@@ -166,7 +168,14 @@ func (p *place) Release(ctx context.Context, moves []engine.Move) error {
 	return nil
 }
 
-func (p *place) Adopt(_ context.Context, moves []engine.Move) error {
+func (p *place) Adopt(ctx context.Context, moves []engine.Move) error {
+	if p.adopting != nil {
+		select {
+		case <-p.adopting:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, m := range moves {

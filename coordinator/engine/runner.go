@@ -259,6 +259,7 @@ func (r *Runner) Run(ctx context.Context) error {
 	g.Go(func() error { return r.own(ctx, gctx) })
 	if r.regions != nil {
 		g.Go(func() error { r.adoptions(gctx); return nil })
+		g.Go(func() error { r.followHomes(gctx); return nil })
 		g.Go(func() error { r.releaseAborts(gctx); return nil })
 	}
 	g.Go(func() error { r.sample(gctx); return nil })

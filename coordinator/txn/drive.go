@@ -117,6 +117,20 @@ func (w *work) enterFinished() {
 	w.touch()
 }
 
+// endPause makes a branch's waiting call due. Its failures still count, so another failure continues the backoff.
+func (w *work) endPause(id BranchID) {
+	i := w.s.branch(id)
+	if id == "" || i < 0 {
+		return
+	}
+	w.own()
+	for _, op := range []*OpState{&w.s.Branches[i].One, &w.s.Branches[i].Two} {
+		if op.Status == OpPending {
+			op.NextAt = min(op.NextAt, w.at)
+		}
+	}
+}
+
 func (w *work) tick() {
 	if w.s.Phase == PhaseNone || w.s.Phase.Finished() {
 		return

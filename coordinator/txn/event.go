@@ -147,6 +147,8 @@ type Tick struct {
 	Epoch uint64
 	// Recovering: the slot was taken by force, and the failed region has not handed over its decisions yet.
 	Recovering bool
+	// Moved names a branch whose account has a new home, or is "". The branch's waiting call is due at once.
+	Moved BranchID
 }
 
 func (Prepare) isEvent()      {}

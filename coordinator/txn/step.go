@@ -56,6 +56,7 @@ func Step(s State, ev Event) (State, []Effect, error) {
 		w.reply(e)
 	case Tick:
 		w.at, w.epoch, w.recovering = e.At, e.Epoch, e.Recovering
+		w.endPause(e.Moved)
 		w.tick()
 	}
 	if err != nil {
