@@ -7,7 +7,6 @@ import (
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
-	"golang.org/x/sync/errgroup"
 
 	"github.com/lockstep-tx/lockstep/coordinator/internal/etcdadmin"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/identity"
@@ -71,29 +70,25 @@ func (s *Server) bindStores(ctx context.Context) error {
 	return stores.Bind(ctx, s.journal, s.log)
 }
 
-// maintainClusters compacts the region's etcd and the arbiter, as far as the configuration allows.
-func (s *Server) maintainClusters(ctx context.Context, g *errgroup.Group) {
-	maintain := func(name string, cli *clientv3.Client, prefix, mode string, interval time.Duration) {
-		g.Go(func() error {
-			log := s.log.With("cluster", name)
-			statusCtx, cancel := context.WithTimeout(ctx, etcdstore.DialTimeout)
-			defer cancel()
-			if member, err := etcdread.Fullest(statusCtx, cli); ctx.Err() == nil && (err != nil || member.DbSizeQuota == 0) {
-				log.Warn("the quota is unknown, so new transactions are not refused before etcd is full", "fix", "set "+name+"-quota-bytes", "err", err)
-			}
-			etcdadmin.Compact(ctx, cli, prefix, mode, interval, log)
-			return nil
-		})
-	}
+// maintainEtcd compacts the region's etcd, as far as the configuration allows.
+func (s *Server) maintainEtcd(ctx context.Context) {
 	if s.cfg.Embedded {
-		g.Go(func() error { s.store.Maintain(ctx, compactEvery); return nil })
-	} else {
-		maintain("etcd", s.etcd, etcdstore.Prefix, s.cfg.EtcdCompaction, compactEvery)
+		s.store.Maintain(ctx, compactEvery)
+		return
 	}
-	if s.shards != nil {
-		g.Go(func() error { s.shards.Run(ctx); return nil })
+	s.maintainCluster(ctx, "etcd", s.etcd, etcdstore.Prefix, s.cfg.EtcdCompaction, compactEvery)
+}
+
+func (s *Server) maintainArbiter(ctx context.Context) {
+	s.maintainCluster(ctx, "arbiter", s.regions.client, arbiter.Prefix, s.regions.file.ArbiterOptions.Compaction, arbiterCompactEvery)
+}
+
+func (s *Server) maintainCluster(ctx context.Context, name string, cli *clientv3.Client, prefix, mode string, interval time.Duration) {
+	log := s.log.With("cluster", name)
+	statusCtx, cancel := context.WithTimeout(ctx, etcdstore.DialTimeout)
+	defer cancel()
+	if member, err := etcdread.Fullest(statusCtx, cli); ctx.Err() == nil && (err != nil || member.DbSizeQuota == 0) {
+		log.Warn("the quota is unknown, so new transactions are not refused before etcd is full", "fix", "set "+name+"-quota-bytes", "err", err)
 	}
-	if r := s.regions; r != nil {
-		maintain("arbiter", r.client, arbiter.Prefix, r.file.ArbiterOptions.Compaction, arbiterCompactEvery)
-	}
+	etcdadmin.Compact(ctx, cli, prefix, mode, interval, log)
 }

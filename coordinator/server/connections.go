@@ -10,6 +10,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/internal/access"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/health"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/paths"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/tasks"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/text"
 	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/place"
@@ -27,6 +28,7 @@ func (s *Server) watchConnections(ctx context.Context) {
 		if !s.usesSurvival() {
 			s.probeConnections(ctx)
 			s.probeMembers(ctx)
+			tasks.RoundEnded(ctx, nil) // A failed probe is a result.
 		}
 	}
 }

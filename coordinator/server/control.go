@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"golang.org/x/sync/errgroup"
 
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/activity"
@@ -15,6 +14,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/internal/console"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/control"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/controlhttp"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/tasks"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/text"
 	"github.com/lockstep-tx/lockstep/region/delay"
 )
@@ -50,29 +50,26 @@ func (s *Server) controlService() *control.Service {
 	return service
 }
 
-// runControl starts the background work. Call it before the admin routes are mounted.
-func (s *Server) runControl(ctx context.Context, g *errgroup.Group) {
-	api := &controlhttp.API{Service: s.controlService, Lifetime: ctx, ReadOnlyConsole: s.cfg.Console == "read-only" || s.cfg.Console == "off", Version: s.version, Log: s.log}
-	s.control.api = api
-	g.Go(func() error { <-ctx.Done(); api.Wait(); return nil })
-	if s.regions == nil {
-		return
+// buildControl makes the control API, whose operations end with ctx, and the watcher. Call it before the admin routes are mounted.
+func (s *Server) buildControl(ctx context.Context) {
+	s.control.api = &controlhttp.API{Service: s.controlService, Lifetime: ctx, ReadOnlyConsole: s.cfg.Console == "read-only" || s.cfg.Console == "off", Version: s.version, Log: s.log}
+	if s.regions != nil {
+		s.regions.watcher.Store(s.newWatcher())
 	}
-	g.Go(func() error { return s.gaugeDrift(ctx) })
-	g.Go(func() error { return s.gaugeIncident(ctx) })
-	watcher := s.newWatcher()
-	s.regions.watcher.Store(watcher)
-	g.Go(func() error { return s.watchRegions(ctx, watcher) })
+}
+
+func (s *Server) retainHistory(ctx context.Context) {
 	retention := &control.Retention{Service: s.controlService, Active: func() bool { return s.mine(0) }, Log: s.log}
 	if s.cfg.KeepEntries > 0 {
 		retention.Keep = max(s.cfg.KeepEntries, s.cfg.KeepOutcomes)
 	}
-	g.Go(func() error { retention.Run(ctx); return nil })
-	if s.scansForDrift() {
-		scanner := &control.Scanner{Service: s.controlService, Election: s.regions.client, Owners: s.regions.place.Owners, NotCurrent: watcher.NotCurrent, Member: s.member.ID,
-			Interval: s.cfg.DriftScanInterval, Share: s.cfg.DriftScanShare, Repair: s.cfg.DriftScan == "repair", AllowUnreadable: s.cfg.DriftScanAllowUnreadable, Log: s.log}
-		g.Go(func() error { scanner.Run(ctx); return nil })
-	}
+	retention.Run(ctx)
+}
+
+func (s *Server) scanForDrift(ctx context.Context) {
+	scanner := &control.Scanner{Service: s.controlService, Election: s.regions.client, Owners: s.regions.place.Owners, NotCurrent: s.regions.watcher.Load().NotCurrent, Member: s.member.ID,
+		Interval: s.cfg.DriftScanInterval, Share: s.cfg.DriftScanShare, Repair: s.cfg.DriftScan == "repair", AllowUnreadable: s.cfg.DriftScanAllowUnreadable, Log: s.log}
+	scanner.Run(ctx)
 }
 
 func (s *Server) mountControl(mux *http.ServeMux) {
@@ -114,6 +111,7 @@ func (s *Server) gaugeDrift(ctx context.Context) error {
 			}
 			err = drift.HoldBack(ctx, &status) // It comes last, because it may wait for an unreachable region.
 		}
+		tasks.RoundEnded(ctx, err)
 		if err == nil {
 			verified.Set(float64(status.VerifiedMillis / 1000))
 		} else if ctx.Err() == nil {

@@ -11,6 +11,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/internal/health"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/paths"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/services"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/tasks"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/text"
 	"github.com/lockstep-tx/lockstep/region/arbiter"
 	"github.com/lockstep-tx/lockstep/region/delay"
@@ -73,6 +74,9 @@ func (s *Server) watchDescriptors(ctx context.Context) {
 				s.log.Debug("could not update this coordinator's message for status", "err", err)
 			}
 			mayHaveMessage = lack != nil || err != nil
+			tasks.RoundEnded(ctx, err)
+		} else {
+			tasks.RoundEnded(ctx, nil)
 		}
 		if !delay.Wait(ctx, clock.UntilTick(paths.ProbeEvery)) {
 			return

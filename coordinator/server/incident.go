@@ -9,6 +9,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/lockstep-tx/lockstep/coordinator/internal/control"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/tasks"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/text"
 	"github.com/lockstep-tx/lockstep/region/delay"
 )
@@ -56,8 +57,10 @@ func (s *Server) gaugeIncident(ctx context.Context) error {
 		}
 		if speaksForRegion := s.mine(0) || !s.ready(); !speaksForRegion {
 			g.latest.Store(new(incidentOf(nil)))
+			tasks.RoundEnded(ctx, nil)
 		} else if status, err := s.controlService().Monitor().Status(ctx); err == nil {
 			g.latest.Store(new(incidentOf(status)))
+			tasks.RoundEnded(ctx, nil)
 		} else if ctx.Err() == nil {
 			s.log.Warn("the metric lockstep_incident was not updated", "err", err)
 		}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/tasks"
 	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
@@ -33,6 +34,7 @@ func (s *Server) watchJournal(ctx context.Context) {
 		if waiting, err = s.checkJournal(ctx, waiting); err != nil && ctx.Err() == nil {
 			s.log.Debug("the journal was not checked for lost rows", "err", err)
 		}
+		tasks.RoundEnded(ctx, err)
 	}
 }
 

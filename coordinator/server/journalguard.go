@@ -9,6 +9,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/api/admin"
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/journalguard"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/tasks"
 	"github.com/lockstep-tx/lockstep/region/delay"
 )
 
@@ -31,12 +32,14 @@ func (s *Server) guardJournal(ctx context.Context) (engine.JournalGuard, error) 
 
 // maintainReceipts warns about asynchronous standbys and deletes old receipts, at start and then every hour.
 func (s *Server) maintainReceipts(ctx context.Context) {
-	for s.journal.OnServer() {
+	for {
 		round, cancel := context.WithTimeout(ctx, time.Minute)
 		if d := s.journal.DiagnoseStandbys(round); d.Fix != "" && ctx.Err() == nil {
 			s.log.Warn("journal: "+d.Detail, "fix", d.Fix)
 		}
-		if err := s.receipts.Trim(round, s.cfg.KeepOutcomes); err != nil && ctx.Err() == nil {
+		err := s.receipts.Trim(round, s.cfg.KeepOutcomes)
+		tasks.RoundEnded(ctx, err)
+		if err != nil && ctx.Err() == nil {
 			s.log.Warn("old journal receipts were not deleted", "err", err)
 		}
 		cancel()

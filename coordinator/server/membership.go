@@ -13,6 +13,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/control"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/services"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/tasks"
 	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/region/arbiter"
 	"github.com/lockstep-tx/lockstep/region/delay"
@@ -38,6 +39,7 @@ func (s *Server) followMembership(ctx context.Context) error {
 			return err
 		case err == nil:
 			reported = ""
+			tasks.RoundEnded(ctx, nil)
 		case ctx.Err() == nil && err.Error() != reported:
 			reported = err.Error()
 			s.log.Warn("the list of regions could not be updated; retrying", "err", err)

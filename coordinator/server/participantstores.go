@@ -21,7 +21,6 @@ import (
 	"github.com/lockstep-tx/lockstep/region/failover/conduct"
 	"github.com/lockstep-tx/lockstep/region/registry"
 	"github.com/lockstep-tx/lockstep/region/storecheck"
-	"golang.org/x/sync/errgroup"
 )
 
 // This file connects the checks and the recovery of participants' databases.
@@ -99,13 +98,6 @@ func (s *Server) buildStoreRecovery() {
 		s.storeRecovery.Place, s.storeRecovery.Replica = r.place, r.replica
 		r.seed = &seed.Service{Region: s.cfg.Region, Index: r.place.Index(), Arbiter: r.arbiter, Journal: s.journal, Databases: s.storeRecovery, Log: s.log,
 			Regions: func() *adminclient.Client { return s.controlService().Regions }}
-	}
-}
-
-func (s *Server) runParticipantStores(ctx context.Context, g *errgroup.Group) {
-	if s.databases != nil {
-		g.Go(func() error { s.databases.Run(ctx); return nil })
-		g.Go(func() error { s.storeRecovery.Run(ctx); return nil })
 	}
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/internal/health"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/identity"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/lastknown"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/tasks"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/witness"
 	"github.com/lockstep-tx/lockstep/region/arbiter"
 	"github.com/lockstep-tx/lockstep/region/delay"
@@ -52,10 +53,11 @@ func (s *Server) knownSeals(deployment string, regions func() arbiter.Deployment
 }
 
 func (s *Server) rememberArbiter(ctx context.Context) {
-	for r := s.regions; s.lastKnown != nil; {
+	for r := s.regions; ; {
 		round, cancel := context.WithTimeout(ctx, controlTimeout)
 		err := s.lastKnown.Update(round, r.arbiter, lastknown.Deployment{Regions: r.place.Deployment(), Identity: r.identity}, r.place.Owners())
 		cancel()
+		tasks.RoundEnded(ctx, err)
 		if err != nil { // Status reports an etcd or an arbiter that does not answer.
 			s.log.Debug("could not store what the arbiter last said", "err", err)
 		}

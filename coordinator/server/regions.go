@@ -16,7 +16,6 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	clientv3 "go.etcd.io/etcd/client/v3"
-	"golang.org/x/sync/errgroup"
 
 	"github.com/lockstep-tx/lockstep/coordinator/api/admin"
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
@@ -28,6 +27,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/internal/seed"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/services"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/takeover"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/tasks"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/unreplicated"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/watcher"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/witness"
@@ -110,7 +110,7 @@ func (s *Server) openRegions(ctx context.Context) (err error) {
 	s.regions.admin = s.peerClient()
 	s.regions.place, err = place.New(ctx, s.regions.takeover.WithCallbacks(place.Config{
 		Self: c.Region, Topology: f, Arbiter: s.regions.arbiter, Forward: forwarder{s}, HTTP: s.regions.http, Dial: dial.Dialer{}.DialContext, Log: s.log,
-		AllAdoptLive: s.allAdoptLive, SkipCommitChecks: c.SkipCommitChecks, Survive: c.SurvivesRegion(), OutcomesLast: c.KeepOutcomes / 2,
+		AllAdoptLive: s.allAdoptLive, SkipCommitChecks: c.SkipCommitChecks, Survive: c.SurvivesRegion(), OutcomesLast: c.KeepOutcomes / 2, RoundEnded: tasks.RoundEnded,
 	}))
 	if err == nil {
 		s.regions.identity, err = s.regions.arbiter.Identity(ctx)
@@ -203,9 +203,10 @@ func (s *Server) buildRegions() error {
 	r.applier = applier.New(applier.Config{
 		Self: s.cfg.Region, Journal: polledJournal{s.journal.Merged(), s.databases}, Invoker: s.tracer.Calls(s.invoker), Table: r.place.Registry().Table, Owners: r.place.Owners,
 		Ends:    func(each func(origin, slot int, seq uint64)) { r.replica.Ends(each) },
-		Applies: s.applies, Log: s.log,
+		Applies: s.applies, RoundEnded: tasks.RoundEnded, Log: s.log,
 	})
 	cfg.Durable, cfg.Cut, cfg.Advanced = r.applier.Told, r.applier.Back, r.applier.Wake
+	cfg.RoundEnded = tasks.RoundEnded
 	cfg.KnownSeals = s.knownSeals(r.identity.ID, r.place.Deployment)
 	cfg.RecordFormat = func() int { return commonRecordFormat(s.runner.View()) }
 	r.replica, err = replica.New(cfg)
@@ -229,28 +230,6 @@ func (s *Server) gaugeArbiter() error {
 		gauge("lockstep_arbiter_used_bytes", "Bytes in use in the arbiter's fullest member.", func(u engine.Usage) int64 { return u.UsedBytes }),
 		gauge("lockstep_arbiter_quota_bytes", "Bytes at which the arbiter refuses writes; 0 where there is no limit.", func(u engine.Usage) int64 { return u.QuotaBytes }),
 	)
-}
-
-func (s *Server) runRegions(ctx context.Context, g *errgroup.Group) {
-	g.Go(func() error { s.regions.place.Run(ctx); return nil })
-	g.Go(func() error { return s.followMembership(ctx) })
-	g.Go(func() error { s.regions.place.RelayDefinitions(ctx, func() bool { return s.mine(0) }); return nil })
-	g.Go(func() error { return s.regions.replica.Run(ctx) })
-	g.Go(func() error { s.regions.applier.Run(ctx); return nil })
-	g.Go(func() error { s.regions.unreplicated.Run(ctx); return nil })
-	g.Go(func() error { s.regions.seed.Run(ctx); return nil })
-	g.Go(func() error { s.regions.prober.Run(ctx); return nil })
-	g.Go(func() error { s.watchConnections(ctx); return nil })
-	g.Go(func() error { s.watchDescriptors(ctx); return nil })
-	g.Go(func() error { s.rememberArbiter(ctx); return nil })
-	g.Go(func() error { s.reportTopic(ctx); return nil })
-	g.Go(func() error { s.regions.takeover.ForgetDecisions(ctx); return nil })
-	g.Go(func() error { s.regions.takeover.FollowReserved(ctx); return nil })
-	g.Go(func() error { s.regions.takeover.FindDoubts(ctx); return nil })
-	g.Go(func() error { s.regions.place.ReleaseStrays(ctx, s.runner.LocalSlots(), s.runner.Do); return nil })
-	g.Go(func() error { s.regions.place.ProveCommits(ctx, s.runner); return nil })
-	g.Go(func() error { s.regions.place.MarkAltered(ctx, s.runner, s.planner.IsAlteredRepeat); return nil })
-	g.Go(func() error { s.regions.place.AbortUnbegun(ctx, s.runner); return nil })
 }
 
 // RegionStatus is what GET /v1/region/status answers.
@@ -325,6 +304,7 @@ func (s *Server) mountRegions(mux *http.ServeMux) {
 		st.Degraded, st.FailingMillis = s.degraded(), s.failingMillis()
 		st.Connections = s.troubledConnections()
 		st.UpMillis = time.Since(servesSince).Milliseconds()
+		st.TaskSuccessMillis = s.tasks.LastSuccessMillis()
 		st.SlowJournal = s.journal.SlowWrites()
 		st.BoundLiftedMillis = s.boundLiftedFor().Milliseconds()
 		st.ReadsRecordFormat = commonRecordFormat(s.runner.View())

@@ -12,6 +12,7 @@ import (
 	dto "github.com/prometheus/client_model/go"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/lockstep-tx/lockstep/coordinator/internal/tasks"
 	"github.com/lockstep-tx/lockstep/coordinator/telemetry"
 	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/slot"
@@ -51,39 +52,8 @@ func (s *Server) Run(ctx context.Context) error {
 		}
 		return err
 	})
-	if s.regions != nil {
-		s.runRegions(gctx, g)
-		g.Go(func() error { return s.keepStores(gctx, stopEngine) })
-		g.Go(func() error { s.watchJournal(gctx); return nil })
-	}
-	g.Go(func() error { s.confined.Run(gctx); return nil })
-	s.runParticipantStores(gctx, g)
-	s.runControl(gctx, g)
-	s.maintainClusters(gctx, g)
-	for _, m := range s.monitors {
-		g.Go(func() error { m.Run(gctx, readyGrace, s.log); return nil })
-	}
-	listed, unlist := context.WithCancel(gctx)
-	defer context.AfterFunc(ctx, unlist)() // Leave the registry before requests drain.
-	g.Go(func() error { return s.register(listed) })
-	g.Go(func() error { s.trim(gctx); return nil })
-	for _, db := range s.journal.Databases() {
-		g.Go(func() error { s.indexJournal(gctx, db); return nil })
-	}
-	g.Go(func() error { s.maintainReceipts(gctx); return nil })
-	if s.alerts != nil {
-		g.Go(func() error { s.alerts.Run(gctx); return nil })
-	}
-	if s.embedded != nil {
-		g.Go(func() error {
-			select {
-			case err := <-s.embedded.Err():
-				return errors.Join(errors.New("the embedded etcd failed"), err)
-			case <-gctx.Done():
-				return nil
-			}
-		})
-	}
+	s.buildControl(gctx)
+	s.tasks.Start(gctx, g, s.metrics.Registry(), s.backgroundTasks(ctx, stopEngine))
 	dtmHTTP, rpc := s.httpServer(), s.grpcServer()
 	serve := func(f func() error) {
 		g.Go(func() error {
@@ -182,6 +152,7 @@ func (s *Server) trim(ctx context.Context) {
 				s.log.Warn("the journal was not trimmed", "err", err)
 			}
 			if n < 5000 || slot.UnlessPartial(err) != nil {
+				tasks.RoundEnded(ctx, err)
 				break
 			}
 		}

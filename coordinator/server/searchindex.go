@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/coordinator/internal/tasks"
 	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/journal"
 )
@@ -22,6 +23,7 @@ func (s *Server) indexJournal(ctx context.Context, db *journal.Journal) {
 		if err != nil && !failing && ctx.Err() == nil {
 			s.log.Warn("searches are slow because their index cannot be updated; if privileges are missing, run lockstep migrate and grant access to lockstep_search", "err", err)
 		}
+		tasks.RoundEnded(ctx, err)
 		failing = err != nil
 		settled = newest
 	}

@@ -41,6 +41,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/internal/shards"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/signin"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/storerecovery"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/tasks"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/tracing"
 	"github.com/lockstep-tx/lockstep/coordinator/invoke"
 	"github.com/lockstep-tx/lockstep/coordinator/peer"
@@ -88,6 +89,7 @@ type Server struct {
 	front    *front
 	regions  *regions // nil where there is one
 	monitors []monitor
+	tasks    tasks.Runner
 	stops    []func() error
 	stopping atomic.Bool
 

@@ -63,7 +63,9 @@ type Config struct {
 	// Every is how often the chains are checked while any is behind. Otherwise they are checked after Told or Wake, and at
 	// ten times this interval. Under steady traffic it is five times as long. Defaults to 100 ms.
 	Every time.Duration
-	Log   *slog.Logger
+	// RoundEnded is called with the context of Run when a chain has caught up, or none is behind. It may be nil.
+	RoundEnded func(context.Context, error)
+	Log        *slog.Logger
 }
 
 // Applier applies. Make it with New, then Run it.
@@ -249,6 +251,15 @@ func (a *Applier) look(ctx context.Context) error {
 	return nil
 }
 
+func (a *Applier) caughtUp(ctx context.Context) {
+	if a.cfg.RoundEnded != nil {
+		a.mu.Lock()
+		unread := a.unread
+		a.mu.Unlock()
+		a.cfg.RoundEnded(ctx, unread)
+	}
+}
+
 // Run applies until ctx ends. It begins when owners and participants are known: nobody is not the same as not known.
 func (a *Applier) Run(ctx context.Context) {
 	for ctx.Err() == nil {
@@ -303,6 +314,7 @@ func (a *Applier) Run(ctx context.Context) {
 		}
 		checked := time.Now()
 		if idle {
+			a.caughtUp(ctx)
 			select {
 			case <-a.woken:
 			case <-time.After(clock.UntilTick(10 * a.cfg.Every)):
@@ -454,6 +466,7 @@ func (a *Applier) chain(ctx context.Context, at [2]int, end uint64) {
 		if len(w.window) == 0 {
 			a.told.drop(at, w.read)
 			a.noteDrained(w)
+			a.caughtUp(ctx)
 			return
 		}
 		if a.have(at) > w.applied() { // A seed or another process has applied what this one waits for.

@@ -43,9 +43,11 @@ type confirmation struct {
 }
 
 func (p *Place) runConfirmations(ctx context.Context, participant string, active func() bool) {
+	r := relay{participant, protocol.EveryRegion}
 	for failing := false; ctx.Err() == nil; {
 		part := p.registry.Table().Named(participant)
 		if !p.relays(part) || !p.mayBeStrict(participant) || !active() {
+			p.relayResults.Delete(r)
 			delay.Wait(ctx, relayRetry)
 			continue
 		}
@@ -54,6 +56,7 @@ func (p *Place) runConfirmations(ctx context.Context, participant string, active
 		if errors.Is(err, errRosterChanged) {
 			continue
 		}
+		p.relayEnded(ctx, r, err)
 		if err != nil && !failing && ctx.Err() == nil {
 			p.cfg.Log.Warn("account openings and state changes cannot be confirmed; retrying", "participant", participant, "err", err)
 		}

@@ -82,6 +82,7 @@ func (p *Place) runRelay(ctx context.Context, r relay, active func() bool) {
 		part := p.registry.Table().Named(r.participant)
 		if !p.relays(part) || !isHTTP(part.Endpoints[r.to]) || !active() {
 			p.undelivered.Delete(r)
+			p.relayResults.Delete(r)
 			delay.Wait(ctx, relayRetry/4)
 			continue
 		}
@@ -95,6 +96,7 @@ func (p *Place) runRelay(ctx context.Context, r relay, active func() bool) {
 			refusalsDue = time.Now().Add(refusalRetry)
 		}
 		p.undelivered.Store(r, slices.Concat(pass.failed, refused))
+		p.relayEnded(ctx, r, err)
 		if err != nil && !failing && ctx.Err() == nil {
 			p.cfg.Log.Warn("account openings and state changes are not being replicated; retrying", "participant", part.Name, "to", r.to, "err", err)
 		}

@@ -36,15 +36,19 @@ func (p *Place) FindDoubts(ctx context.Context, mine func(n int) bool, do func(c
 	var since time.Time // somebody does not answer
 	for ctx.Err() == nil {
 		var moves []engine.Move
+		isRecovering := false
 		if m := p.owners.Load(); m != nil {
 			for n, o := range m {
-				if o.Region == p.cfg.Self && o.Lost != 0 && o.Status == slot.Active && mine(n) && time.Since(looked[n]) > doubtsEvery {
+				mayHaveDoubts := o.Region == p.cfg.Self && o.Lost != 0 && o.Status == slot.Active && mine(n)
+				isRecovering = isRecovering || mayHaveDoubts
+				if mayHaveDoubts && time.Since(looked[n]) > doubtsEvery {
 					moves = append(moves, engine.Move{Slot: n, Owner: o})
 				}
 			}
 		}
 		if len(moves) > 0 {
 			err := p.findDoubts(ctx, moves, !since.IsZero() && time.Since(since) > doubtsPatience, do)
+			p.roundEnded(ctx, err)
 			switch {
 			case err == nil:
 				since = time.Time{}
@@ -57,6 +61,9 @@ func (p *Place) FindDoubts(ctx context.Context, mine func(n int) bool, do func(c
 			for _, m := range moves {
 				looked[m.Slot] = time.Now()
 			}
+		}
+		if hasNoWork := !isRecovering && p.owners.Load() != nil; hasNoWork {
+			p.roundEnded(ctx, nil)
 		}
 		select {
 		case <-p.Changed():

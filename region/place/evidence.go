@@ -42,7 +42,9 @@ func (p *Place) watchWithheld(ctx context.Context, check func() error) {
 		if !delay.Wait(ctx, clock.UntilTick(time.Second)) {
 			return
 		}
-		if err := check(); err != nil && ctx.Err() == nil {
+		err := check()
+		p.roundEnded(ctx, err)
+		if err != nil && ctx.Err() == nil {
 			p.cfg.Log.Warn("could not check all transactions in doubt for confirmed branches; retrying", "err", err)
 		}
 	}

@@ -72,6 +72,8 @@ type Config struct {
 	ListPartlyPosted func(ctx context.Context, gid txn.Gid, cause error) error
 	// Survive makes ConfirmOwners ask the arbiter even before this process has seen a strict epoch.
 	Survive bool
+	// RoundEnded gets the result of each round of a background loop, with the context that the loop was given. It may be nil.
+	RoundEnded func(context.Context, error)
 	// OutcomesLast is well below the time for which the regions keep outcomes. A younger commit that its owner lacks is a lost one.
 	OutcomesLast time.Duration
 	// SkipCommitChecks lets replicated databases take calls at unregistered addresses, and leaves stray holds open.
@@ -119,6 +121,7 @@ type Place struct {
 	healthChecks singleflight.Group          // by endpoint
 	moving       sync.Map                    // endpoint -> chan struct{}, a semaphore
 	demotions    sync.Map                    // endpoint -> *batching.Merger
+	relayResults sync.Map                    // relay -> the error of its last pass, or nil
 	undelivered  sync.Map                    // relay -> []AccountProblem
 	strictStores sync.Map                    // participant -> definitionPage.Strict
 }
@@ -161,6 +164,10 @@ func (p *Place) Run(ctx context.Context) {
 	wg.Go(func() { p.followLosses(ctx) })
 	wg.Go(func() { p.followUsage(ctx) })
 	wg.Go(func() { p.repairAdoptions(ctx) })
+	heard := func() {
+		p.heard.Store(time.Now().UnixMilli())
+		p.roundEnded(ctx, nil)
+	}
 	said := false
 	p.cfg.Arbiter.Follow(ctx, func(m *slot.Map) {
 		back := keepNewer(m, p.owners.Load())
@@ -170,12 +177,12 @@ func (p *Place) Run(ctx context.Context) {
 		said = back > 0
 		p.restored.Store(said)
 		p.owners.Store(m)
-		p.heard.Store(time.Now().UnixMilli())
+		heard()
 		p.mu.Lock()
 		close(p.changed)
 		p.changed = make(chan struct{})
 		p.mu.Unlock()
-	}, func() { p.heard.Store(time.Now().UnixMilli()) })
+	}, heard)
 	wg.Wait()
 }
 

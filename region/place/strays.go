@@ -115,7 +115,7 @@ func (p *Place) ReleaseStrays(ctx context.Context, mine func(n int) bool, do fun
 			sweep.epochs, sweep.judged, listedAt = epochs, map[string]string{}, time.Now()
 		}
 		if epochs != ([slot.Count]slot.Epoch{}) {
-			sweep.run(ctx, table)
+			p.roundEnded(ctx, sweep.run(ctx, table))
 		}
 	}
 }
@@ -149,12 +149,14 @@ func (s *straySweep) databases(table *registry.Table) (all []sweptDatabase) {
 	return all
 }
 
-func (s *straySweep) run(ctx context.Context, table *registry.Table) {
+func (s *straySweep) run(ctx context.Context, table *registry.Table) (failure error) {
 	for _, d := range s.databases(table) {
 		if err := s.sweepDatabase(ctx, table, d.name, d.endpoint); err != nil && ctx.Err() == nil {
 			s.cfg.Log.Debug("could not look for stray holds; retrying", "participant", d.name, "region", d.region, "err", err)
+			failure = err
 		}
 	}
+	return failure
 }
 
 // isPostedAnywhere looks for proof that somebody has committed a gid. A participant that is too old to say counts as such proof.

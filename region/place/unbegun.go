@@ -56,6 +56,7 @@ func (p *Place) AbortUnbegun(ctx context.Context, runner *engine.Runner) {
 		if len(rebuilt) > 0 {
 			err = p.abortUnbegun(ctx, rebuilt, runner.Do)
 		}
+		p.roundEnded(ctx, err)
 		if err != nil && ctx.Err() == nil {
 			p.cfg.Log.Warn("could not abort the transactions that a failed region never began; retrying", "err", err)
 		}

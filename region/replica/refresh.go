@@ -29,7 +29,11 @@ func (p position) precedes(other position) bool {
 
 func (s *Service) refresh(ctx context.Context) {
 	for ctx.Err() == nil {
-		if err := s.Refresh(ctx); err != nil && ctx.Err() == nil {
+		err := s.Refresh(ctx)
+		if s.cfg.RoundEnded != nil {
+			s.cfg.RoundEnded(ctx, err)
+		}
+		if err != nil && ctx.Err() == nil {
 			s.log.Warn("the watermarks could not be read", "err", err)
 		}
 		delay.Wait(ctx, clock.UntilTick(time.Second))

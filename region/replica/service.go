@@ -105,6 +105,8 @@ type Config struct {
 	// Registerer takes the metrics. nil: none.
 	Registerer prometheus.Registerer
 	Log        *slog.Logger
+	// RoundEnded gets the result of each reading of the watermarks, with the context of Run. It may be nil.
+	RoundEnded func(context.Context, error)
 }
 
 // Service replicates. Make one with New, and run it with Run; everything else is safe for concurrent use.

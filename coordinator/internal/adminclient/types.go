@@ -71,6 +71,8 @@ type RegionStatus struct {
 	// Returning counts the failed-over slots that it has not handed back. StoreEmpty means that its etcd has no record of some.
 	Returning  int  `json:"returning,omitempty"`
 	StoreEmpty bool `json:"store_empty,omitempty"`
+	// TaskSuccessMillis has the Unix time at which each background task last completed a round, or 0 if it has not.
+	TaskSuccessMillis map[string]int64 `json:"task_success_ms,omitempty"`
 	// Diverged lists the transactions that this region had when it failed, and that the new owners have not taken over.
 	Diverged []place.Diverged `json:"diverged,omitempty"`
 }

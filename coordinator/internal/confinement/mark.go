@@ -17,6 +17,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/identity"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/tasks"
 	"github.com/lockstep-tx/lockstep/coordinator/store/etcdstore"
 	"github.com/lockstep-tx/lockstep/region/arbiter"
 	"github.com/lockstep-tx/lockstep/region/delay"
@@ -189,7 +190,9 @@ const followEvery = 2 * time.Second
 // Run follows the state until ctx ends. The coordinator's stores must have been admitted.
 func (m *Member) Run(ctx context.Context) {
 	for !m.hasNoState {
-		if err := m.follow(ctx); err != nil { // Status reports an etcd or an arbiter that does not answer.
+		err := m.follow(ctx)
+		tasks.RoundEnded(ctx, err)
+		if err != nil { // Status reports an etcd or an arbiter that does not answer.
 			m.Log.Debug("could not check whether the deployment is confined", "err", err)
 		}
 		if !delay.Wait(ctx, clock.UntilTick(followEvery)) {

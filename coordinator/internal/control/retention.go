@@ -11,6 +11,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/api/admin"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/tasks"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/text"
 	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/history"
@@ -61,6 +62,7 @@ func (r *Retention) Run(ctx context.Context) {
 			continue
 		}
 		err := r.runOnce(ctx)
+		tasks.RoundEnded(ctx, err)
 		if err != nil && paused == "" && ctx.Err() == nil {
 			r.Log.Warn("the participants' history was not compacted; retrying", "err", err)
 		}

@@ -14,6 +14,7 @@ import (
 	"go.etcd.io/etcd/client/v3/concurrency"
 
 	"github.com/lockstep-tx/lockstep/coordinator/auth"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/tasks"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/text"
 	"github.com/lockstep-tx/lockstep/region/arbiter"
 	"github.com/lockstep-tx/lockstep/region/delay"
@@ -313,5 +314,8 @@ func (sc *Scanner) scanWhileSettled(ctx context.Context, unrecovered map[int]boo
 		state.Problem = text.Shorten(strings.Join(scan.Skipped, "; "), 500)
 		state.Unreadable = text.Shorten(strings.Join(scan.Unread, "; "), 500)
 		report(state)
+		if len(scan.Skipped) == 0 {
+			tasks.RoundEnded(ctx, scan.RepairErr)
+		}
 	})
 }

@@ -12,6 +12,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/lockstep-tx/lockstep/coordinator/internal/tasks"
 	"github.com/lockstep-tx/lockstep/region/delay"
 )
 
@@ -78,7 +79,9 @@ func Compact(ctx context.Context, cli *clientv3.Client, prefix, mode string, int
 		if !delay.Wait(ctx, pause) {
 			return
 		}
-		if err := c.step(ctx); err != nil && ctx.Err() == nil {
+		err := c.step(ctx)
+		tasks.RoundEnded(ctx, err)
+		if err != nil && ctx.Err() == nil {
 			log.Warn("etcd was not compacted", "err", err)
 		}
 	}

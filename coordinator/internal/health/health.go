@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/clock"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/tasks"
 	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/reconnect"
 )
@@ -62,6 +63,7 @@ func (m *Monitor) FailingFor() time.Duration {
 func (m *Monitor) Run(ctx context.Context, grace time.Duration, log *slog.Logger) {
 	for reported := false; ; {
 		failingFor, err := m.check(ctx)
+		tasks.RoundEnded(ctx, err)
 		switch {
 		case ctx.Err() != nil:
 			return

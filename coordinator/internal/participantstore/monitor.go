@@ -13,6 +13,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/tasks"
 	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/registry"
 	"github.com/lockstep-tx/lockstep/region/storecheck"
@@ -172,6 +173,7 @@ func (w *Witness) checkOnce(ctx context.Context, site Site, database *registry.P
 	if err != nil || report.Problem != nil && report.Problem.Cause == storecheck.Unconfirmed { // Status reports a participant that does not answer.
 		return 0
 	}
+	tasks.RoundEnded(ctx, nil)
 	if report.Roster != nil && report.Problem == nil {
 		if err := w.pruneRoster(ctx, report.Identity.ID, database.Endpoints[w.Region], report.Roster); err != nil {
 			w.Log.Warn("a participant's ended processes were not forgotten; retrying", "participant", site.Database, "err", err)

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/clock"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/tasks"
 	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/registry"
 	"github.com/lockstep-tx/lockstep/region/slot"
@@ -54,7 +55,11 @@ type heard struct {
 // Run probes until ctx ends.
 func (p *Prober) Run(ctx context.Context) {
 	for delay.Wait(ctx, clock.UntilTick(ProbeEvery)) {
+		canProbe := p.Owners() != nil && p.Table() != nil
 		p.round(ctx, false)
+		if canProbe {
+			tasks.RoundEnded(ctx, nil) // A failed probe is a result.
+		}
 	}
 }
 

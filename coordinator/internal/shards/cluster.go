@@ -10,6 +10,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/tasks"
 	"github.com/lockstep-tx/lockstep/coordinator/store/etcdstore"
 	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/slot"
@@ -64,6 +65,7 @@ func (s *Store) monitor(ctx context.Context, c *cluster) {
 			s.log.Info("an etcd cluster is available again", "cluster", c.index)
 		}
 		failing = err != nil
+		tasks.RoundEnded(ctx, err)
 		if !delay.Wait(ctx, probeInterval) {
 			return
 		}

@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/lockstep-tx/lockstep/coordinator/internal/tasks"
 	"github.com/lockstep-tx/lockstep/coordinator/mutant"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
 	"github.com/lockstep-tx/lockstep/region/arbiter"
@@ -30,7 +31,9 @@ func (s *Service) ForgetDecisions(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
-		if err := s.forgetRound(ctx, &cursors); err != nil && ctx.Err() == nil {
+		err := s.forgetRound(ctx, &cursors)
+		tasks.RoundEnded(ctx, err)
+		if err != nil && ctx.Err() == nil {
 			s.Log.Warn("global decisions were not removed; it is tried again", "err", err)
 		}
 		s.stalls.endRound(time.Now())

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/coordinator/internal/tasks"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
 	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/reconcile"
@@ -55,6 +56,9 @@ func (s *Service) FollowReserved(ctx context.Context) {
 				isStale.Store(true)
 				pause = reservedTimeout
 			}
+		}
+		if isCurrent := s.reserved.Load() != nil && !isStale.Load(); isCurrent {
+			tasks.RoundEnded(ctx, nil)
 		}
 		delay.Wait(ctx, pause)
 	}

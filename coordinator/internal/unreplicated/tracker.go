@@ -9,11 +9,13 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/lockstep-tx/lockstep/coordinator/clock"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/tasks"
 	"github.com/lockstep-tx/lockstep/coordinator/store/etcdstore"
 	"github.com/lockstep-tx/lockstep/region/arbiter"
 	"github.com/lockstep-tx/lockstep/region/delay"
@@ -91,10 +93,21 @@ func (t *Tracker) Run(ctx context.Context) {
 			cancel()
 		}
 	}
-	loops.Go(func() { every("measured", t.sample) })
+	var isMeasured atomic.Bool
+	loops.Go(func() {
+		every("measured", func(ctx context.Context, owners *slot.Map) error {
+			err := t.sample(ctx, owners)
+			isMeasured.Store(err == nil)
+			return err
+		})
+	})
 	var saved int64 // A silent arbiter must not delay the samples.
 	every("saved", func(ctx context.Context, owners *slot.Map) error {
-		return errors.Join(t.readSeals(ctx, owners), t.save(ctx, &saved))
+		err := errors.Join(t.readSeals(ctx, owners), t.save(ctx, &saved))
+		if isMeasured.Swap(false) {
+			tasks.RoundEnded(ctx, err)
+		}
+		return err
 	})
 }
 

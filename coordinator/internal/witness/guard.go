@@ -13,6 +13,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/tasks"
 	"github.com/lockstep-tx/lockstep/region/arbiter"
 	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/journal"
@@ -146,6 +147,7 @@ func (g *Guard) Keep(ctx context.Context) error {
 		if err != nil && !failing && ctx.Err() == nil {
 			g.Log.Warn("the stores' turn could not be checked; serving continues", "err", err)
 		}
+		tasks.RoundEnded(ctx, err)
 		failing = err != nil
 	}
 }
