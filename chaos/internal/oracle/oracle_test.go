@@ -1,0 +1,86 @@
+package oracle
+
+import (
+	"go/build"
+	"reflect"
+	"strings"
+	"testing"
+	"time"
+)
+
+const s = time.Second
+
+func schedule(faults ...Fault) Schedule {
+	return Schedule{Regions: []string{"east", "west"}, Faults: faults, Budget: 300 * s, Rejoin: 60 * s}
+}
+
+func TestTheOracleImportsNothingOfTheProduct(t *testing.T) {
+	pkg, err := build.ImportDir(".", 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, path := range pkg.Imports {
+		if strings.Contains(path, ".") {
+			t.Errorf("it imports %s", path)
+		}
+	}
+}
+
+func TestDemands(t *testing.T) {
+	fault := func(kind Kind, region string, from, until time.Duration) Fault {
+		return Fault{Kind: kind, Region: region, From: from * s, Until: until * s}
+	}
+	demand := func(from, until time.Duration) Demand { return Demand{From: from * s, Until: until * s} }
+	for name, c := range map[string]struct {
+		faults []Fault
+		want   []Demand
+	}{
+		"a kill":          {[]Fault{fault(Down, "east", 10, 100)}, []Demand{demand(16, 100), demand(120, 1000)}},
+		"an unused part":  {[]Fault{fault(Harmless, "east", 10, 1000)}, []Demand{demand(10, 1000)}},
+		"no majority":     {[]Fault{fault(NoMajority, "", 10, 100)}, []Demand{demand(120, 1000)}},
+		"a rare failure":  {[]Fault{{Kind: Broken, Region: "east", From: 10 * s, Until: Forever, Share: 0.15}}, []Demand{demand(70, 1000)}},
+		"both are broken": {[]Fault{fault(Broken, "east", 10, 1000), fault(Down, "west", 100, 1000)}, []Demand{demand(22, 100)}},
+		"the survivor fails, and the other returns": {[]Fault{fault(Down, "east", 10, 100), fault(Broken, "west", 50, 1000)},
+			[]Demand{demand(16, 50), demand(120, 1000)}},
+		"it returns after the budget": {[]Fault{fault(Down, "east", 10, 400), fault(Broken, "west", 50, 1000)}, []Demand{demand(16, 50)}},
+		"it returns without disks":    {[]Fault{fault(LostDisks, "east", 10, 100), fault(Down, "west", 110, 1000)}, []Demand{demand(16, 100)}},
+		"it has had time to rejoin": {[]Fault{fault(LostDisks, "east", 10, 100), fault(Down, "west", 200, 1000)},
+			[]Demand{demand(16, 100), demand(120, 200), demand(206, 1000)}},
+		"the survivor fails at once": {[]Fault{fault(Down, "east", 10, 100), fault(Down, "west", 14, 1000)},
+			[]Demand{{From: 120 * s, Until: 1000 * s, Exception: MidTakeover}}},
+	} {
+		want := append([]Demand{demand(0, 10)}, c.want...)
+		if got := schedule(c.faults...).Demands(1000 * s); !reflect.DeepEqual(got, want) {
+			t.Errorf("%s: got %v, want %v", name, got, want)
+		}
+	}
+}
+
+func TestJudge(t *testing.T) {
+	killed := schedule(Fault{Kind: Down, Region: "east", Until: Forever})
+	for name, c := range map[string]struct {
+		answer func(sent time.Duration) time.Duration
+		want   string
+	}{
+		"served from the bound on": {func(sent time.Duration) time.Duration { return max(sent, 6*s) }, ""},
+		"never served":             {func(time.Duration) time.Duration { return Forever }, "payment: 0 of"},
+		"one in ten is late": {func(sent time.Duration) time.Duration {
+			return sent + 2*s*time.Duration(max(0, 1-int(sent/s%10)))
+		}, "payment: 85 of 94"},
+		"an early request is not woken": {func(sent time.Duration) time.Duration {
+			return sent + 30*s*time.Duration(max(0, 1-int(sent/s)))
+		}, waitingRoute},
+	} {
+		var requests []Request
+		for sent := time.Duration(0); sent < 100*s; sent += s {
+			requests = append(requests, Request{"payment", sent, c.answer(sent)})
+		}
+		got := killed.Judge(requests, 100*s, s)
+		if violations := strings.Join(got.Violations, "\n"); got.Judged != 1 || (violations == "") != (c.want == "") || !strings.Contains(violations, c.want) {
+			t.Errorf("%s: got %+v, want %q", name, got, c.want)
+		}
+	}
+	if got := killed.Judge([]Request{{"payment", 50 * s, 50 * s}}, 100*s, s); got.Judged != 0 || got.Inconclusive != 1 {
+		t.Errorf("with one request: got %+v, want no judgement", got)
+	}
+}
