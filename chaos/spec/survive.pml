@@ -8,7 +8,7 @@
  *
  * FAULTS bounds crashes, false suspicions, database restarts, arbiter restores and exits from the mode. TXS is a mask of transactions.
  * ENTER starts outside the mode. CLIENT or MESSAGE changes transaction 1. DEFINE adds an opening or freeze. RESTART adds database restarts.
- * COVER adds covered and trimmed regions, kept definitions and trim marks. Without it, no region that is out is promoted.
+ * COVER adds covered and trimmed regions, kept definitions and trim marks. Without it, only a current region is promoted.
  * ROLLBACK adds COVER and one restart on an old journal, which FAULTS does not count. With NO_RESTART, a takeover continues on that journal.
  * MUTANT breaks one rule. It changes steps only; no property mentions it. MAY_STALL searches past a stall, for worse outcomes.
  */
@@ -56,7 +56,7 @@ mtype = {
 	ONE_SLOT_PROOF, TRUST_FLAGS, PROMOTE_EARLY, TRUST_CLIENT, ACK_UNDELIVERED, PROMOTE_OUT, BLIND_ROSTER, TRUST_RESTORED,
 	AWAIT_HEALTHY, NO_ROW, ABORT_MESSAGE, TRIM_AT_ONCE, ADMIT_BY_HEADS, ADMIT_AT_ONCE, PROTECT_BY_HEADS, FORGET_CLIENT_HOLD,
 	CACHED_READ, NO_EPOCH, TRUST_DISKS, ACK_AT_OLD_HOME, PROMOTE_TRIMMED, KEEP_NOTHING, IGNORE_MARKS, BLIND_MARKS, TRIM_WHILE_OUT,
-	SEAL_BELOW_MARKS
+	SEAL_BELOW_MARKS, UNCOVER_AT_ONCE, SEED_COVERED, SKIP_JOINING, TRIM_JOINING
 };
 #define BROKEN(rule) (MUTANT == rule)
 
@@ -88,6 +88,9 @@ bit kept;
 byte raising[2], removing[2]; /* Picked decisions, before and after their marks are raised. */
 byte checked[2]; /* The running takeover has checked the marks. */
 byte forgotten[2]; /* Outcomes that the journal has acknowledged, and then lost. */
+
+/* The faults. No step reads this. */
+byte excused[2]; /* The region has lost its disks or exhausted the budget, and has not rejoined since. */
 #endif
 
 /* What clients have seen, and the faults so far. */
@@ -135,7 +138,9 @@ inline invariants() {
 /* Checked whenever the system has no step left. LIVE shows that it always gets there. */
 #define SURVIVES(r) (phase == ON && strict == 3 && roster[r] == CURRENT && RUNS(r))
 #if COVER
-#define MUST_SERVE(r) ((SURVIVES(r) || cover[r] == COVERED && RUNS(r) && !BEING_TAKEN(r)) && WITHIN(marks & forgotten[r], journal[r]))
+/* The roster can only add to this demand. If it could excuse a region, ending a cover early would excuse the outage. */
+#define IS_ABLE(r) (RUNS(r) && !excused[r] && !BEING_TAKEN(r))
+#define MUST_SERVE(r) ((IS_ABLE(r) || SURVIVES(r)) && WITHIN(marks & forgotten[r], journal[r]))
 #else
 #define MUST_SERVE(r) SURVIVES(r)
 #endif
@@ -280,9 +285,14 @@ inline inSlot(r, o, t) {
 #define MAY_PROMOTE(r) (POSTS(r) && (cover[r] == COVERED || cover[r] == TRIMMED && BROKEN(PROMOTE_TRIMMED)) && \
 	!BEING_TAKEN(r) && !lost[r] && REACHES_MARKS(r))
 #define WATCHES(r) (LEADS(r) || MAY_PROMOTE(r))
+#define MAY_JOIN(r) (roster[r] == JOINING || BROKEN(SKIP_JOINING) && cover[r] == COVERED && !OWNS(r) && !lost[r])
+#define COPIED(r, o) (cover[o] == COVERED -> kept : definition[r])
 #else
 #define WATCHES(r) LEADS(r)
+#define MAY_JOIN(r) (roster[r] == JOINING)
+#define COPIED(r, o) definition[r]
 #endif
+#define RECOVERS(r, o) (LEADS(r) && IS_OUT(o) && up[o] && !OWNS(o) && SERVICE)
 #define MAY_DEPOSE(r, o) (WATCHES(r) && roster[o] != OUT && plan[r] != DEPOSE && !(BROKEN(AWAIT_HEALTHY) && restarted[r]))
 inline inRegion(r, o) {
 	if
@@ -292,7 +302,7 @@ inline inRegion(r, o) {
 	:: d_step {
 		plan[r] == DEPOSE ->
 #if COVER
-		cover[o] = (roster[o] == CURRENT -> COVERED : 0);
+		cover[o] = (roster[o] == CURRENT || cover[o] == COVERED -> COVERED : 0);
 #endif
 		plan[r] = 0; roster[o] = OUT; revise() }
 #if COVER
@@ -304,8 +314,12 @@ inline inRegion(r, o) {
 	:: d_step { /* Raising the marks compares the roster. */
 		raising[r] -> marks = marks | raising[r]; removing[r] = removing[r] | raising[r]; raising[r] = 0 }
 	:: d_step { RUNS(r) && kept && cover[r] != COVERED && cover[o] != COVERED -> kept = 0 }
-	:: d_step { /* The cover ends before the recovery. */
-		LEADS(r) && cover[o] == COVERED && up[o] && !OWNS(o) && SERVICE -> cover[o] = 0; revise() }
+	:: d_step { /* The cover ends before the recovery replaces data. */
+		RECOVERS(r, o) && cover[o] == COVERED && (refused[o] && !BROKEN(SEED_COVERED) || BROKEN(UNCOVER_AT_ONCE)) -> cover[o] = 0; revise() }
+	:: d_step { /* A seed begins. The stores are no longer refused, and still lack what it will copy. */
+		RECOVERS(r, o) && refused[o] && (cover[o] != COVERED || BROKEN(SEED_COVERED)) -> refused[o] = 0 }
+	:: d_step { /* The recovery of a covered region only awaits its hand-back. */
+		RECOVERS(r, o) && cover[o] == COVERED && !refused[o] && !lost[o] && !BROKEN(SKIP_JOINING) -> roster[o] = JOINING; revise() }
 #endif
 	:: d_step { /* The promotion posts decided debits, and recreates the holds of surviving transactions. */
 		LEADS(r) && POSTS(r) && IS_OUT(o) && owner[0] == r && serves[AT(r, 0)] == VALID && home[r] != VALID && (!OWNS(o) || BROKEN(PROMOTE_EARLY)) ->
@@ -315,18 +329,23 @@ inline inRegion(r, o) {
 		released = 0; home[r] = VALID; ledger[r] = ledger[r] | POSTED(o); holds[r] = holds[o]; holds[o] = 0 }
 	:: d_step { /* The recovery. */
 #if COVER
-		cover[o] != COVERED &&
+		cover[o] != COVERED && !refused[o] &&
 #endif
-		LEADS(r) && IS_OUT(o) && up[o] && !OWNS(o) && SERVICE ->
+		RECOVERS(r, o) ->
 #if COVER
 		cover[o] = 0; sealed[o] = 0;
 #endif
 		forget(o); journal[o] = journal[o] & journal[r]; lost[o] = 0; refused[o] = 0; roster[o] = JOINING; revise() }
-	:: d_step { /* The admission reads the heads, and copies the definitions. */
-		LEADS(r) && roster[o] == JOINING && RUNS(o) && !plan[r] ->
+	:: d_step { /* The admission reads the heads, and copies the definitions. A covered region gets only the kept ones. */
+		LEADS(r) && MAY_JOIN(o) && RUNS(o) && !plan[r] ->
 		plan[r] = ADMIT; heads[r] = (BROKEN(ADMIT_AT_ONCE) -> 0 : journal[r]);
-		definition[o] = definition[o] || definition[r] && !BROKEN(ADMIT_BY_HEADS) }
-	:: d_step { plan[r] == ADMIT && WITHIN(heads[r], journal[o]) -> roster[o] = CURRENT; revise() }
+		definition[o] = definition[o] || COPIED(r, o) && !BROKEN(ADMIT_BY_HEADS) }
+	:: d_step {
+		plan[r] == ADMIT && WITHIN(heads[r], journal[o]) ->
+#if COVER
+		cover[o] = 0; excused[o] = refused[o];
+#endif
+		roster[o] = CURRENT; revise() }
 #if RESTART && COVER
 	:: d_step { /* A restarted database awaits each region that owns a slot. */
 		RUNS(r) && restarted[r] && (RUNS(o) || !OWNS(o)) -> restarted[r] = 0 }
@@ -393,11 +412,14 @@ inline environment(r, o) {
 	:: d_step { /* Blank disks. They are refused until the region has been recovered. */
 		!up[r] && !wiped && !ENTER ->
 #if COVER
-		forgotten[r] = journal[r] & journal[o];
+		forgotten[r] = journal[r] & journal[o]; excused[r] = 1;
 #endif
 		wiped = 1; forget(r); journal[r] = 0; definition[r] = 0; defining[r] = 0; refused[r] = !BROKEN(TRUST_DISKS) }
 #if COVER
-	:: d_step { LEADS(r) && IS_OUT(o) && cover[o] != TRIMMED -> overBudget = 1; cover[o] = TRIMMED; revise() }
+	:: d_step { LEADS(r) && IS_OUT(o) && cover[o] != TRIMMED -> overBudget = 1; excused[o] = 1; cover[o] = TRIMMED; revise() }
+	:: d_step { /* A joining region loses only its cover. Trimming still awaits its journal. */
+		LEADS(r) && roster[o] == JOINING && cover[o] == COVERED ->
+		overBudget = 1; excused[o] = 1; cover[o] = (BROKEN(TRIM_JOINING) -> TRIMMED : 0); revise() }
 #else
 	:: d_step { IS_OUT(o) && !overBudget && (decisions & journal[r] & ~journal[o]) -> overBudget = 1 }
 #endif
