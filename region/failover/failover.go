@@ -46,6 +46,8 @@ type Plan struct {
 	HoldMillis     int64 `json:"hold_ms,omitempty"`
 	// MaxLagMillis is the replication lag above which no batch is drained; 0 means any. Older releases ignore it, so it is not hashed.
 	MaxLagMillis int64 `json:"max_lag_ms,omitempty"`
+	// TrialBatch, unless 0, limits the first batch. Older releases ignore it, so it is not hashed.
+	TrialBatch int `json:"trial_batch,omitempty"`
 	// Loss is a forced failover's alone.
 	Loss *Loss `json:"loss,omitempty"`
 	// Who and Why stand in the audit.
@@ -88,7 +90,7 @@ func (p *Plan) Check() error {
 func (p *Plan) Hash() string {
 	same := *p
 	same.ID, same.Who, same.Why = "", "", ""
-	same.MaxLagMillis = 0
+	same.MaxLagMillis, same.TrialBatch = 0, 0
 	if p.Loss != nil {
 		loss := *p.Loss
 		loss.Evidence = ""
@@ -171,7 +173,11 @@ func (r *Run) Current() []int {
 	if r.Next >= len(r.Plan.Slots) {
 		return nil
 	}
-	return r.Plan.Slots[r.Next:min(len(r.Plan.Slots), r.Next+r.Plan.Batch)]
+	size := r.Plan.Batch
+	if r.Next == 0 && r.Plan.TrialBatch > 0 {
+		size = min(size, r.Plan.TrialBatch)
+	}
+	return r.Plan.Slots[r.Next:min(len(r.Plan.Slots), r.Next+size)]
 }
 
 // All is every slot that the next step may be about: the present batch's, and of a forced failover the plan's.

@@ -2,6 +2,7 @@ package failover
 
 import (
 	"math/rand/v2"
+	"slices"
 	"testing"
 	"time"
 
@@ -199,5 +200,21 @@ func TestAPlanIsCheckedAndItsHashIsItsOwn(t *testing.T) {
 		if p.Hash() == h && name != "who" { // the same plan, whoever carries it out
 			t.Errorf("%s: the same hash", name)
 		}
+	}
+}
+
+func TestATrialBatchLimitsOnlyTheFirstBatch(t *testing.T) {
+	r := newModel(Failback, 10).runs
+	hash := r.Plan.Hash()
+	r.Plan.TrialBatch = 1
+	var sizes []int
+	for ; len(r.Current()) > 0; r.Next += len(r.Current()) {
+		sizes = append(sizes, len(r.Current()))
+	}
+	if want := []int{1, 4, 4, 1}; !slices.Equal(sizes, want) {
+		t.Errorf("batches of %v, want %v", sizes, want)
+	}
+	if r.Plan.Hash() != hash {
+		t.Error("an older release would compute another hash")
 	}
 }

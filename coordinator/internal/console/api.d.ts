@@ -845,6 +845,7 @@ interface FailoverPlan {
   pause_ms: number;
   hold_ms?: number;
   max_lag_ms?: number;
+  trial_batch?: number;
   loss?: FailoverLoss;
   who: string;
   why: string;

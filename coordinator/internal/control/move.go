@@ -29,12 +29,21 @@ type MoveRequest struct {
 	MaxLagMillis   int64    `json:"max_lag_ms,omitempty"`
 	Waive          []string `json:"waive,omitempty"`
 	Why            string   `json:"why,omitempty"`
+
+	trialBatch int
 }
 
 // DefaultMove returns a handover with the default settings.
 func DefaultMove() MoveRequest {
 	return MoveRequest{Kind: failover.Handover, Batch: failover.DefaultBatch, DeadlineMillis: failover.DefaultDeadline.Milliseconds(),
 		PauseMillis: time.Second.Milliseconds(), MaxLagMillis: (5 * time.Second).Milliseconds(), Why: NoReason}
+}
+
+// automaticMove returns the settings of a handover that no operator watches. A target that cannot serve delays only the trial batch.
+func automaticMove() MoveRequest {
+	move := DefaultMove()
+	move.trialBatch, move.Batch, move.PauseMillis = failover.DefaultBatch, 128, 0
+	return move
 }
 
 // MovePlan is a planned move with its preflight.
@@ -66,7 +75,7 @@ func (s Moves) PlanMove(ctx context.Context, a Actor, req MoveRequest) (*MovePla
 	if err != nil {
 		return nil, err
 	}
-	p := failover.Plan{ID: newOperationID(), Kind: req.Kind, From: req.From, To: req.To, Slots: slots, Batch: req.Batch,
+	p := failover.Plan{ID: newOperationID(), Kind: req.Kind, From: req.From, To: req.To, Slots: slots, Batch: req.Batch, TrialBatch: req.trialBatch,
 		DeadlineMillis: req.DeadlineMillis, PauseMillis: req.PauseMillis, HoldMillis: req.HoldMillis, Who: s.nameOf(a)}
 	if !slices.Contains(req.Waive, "lag") {
 		p.MaxLagMillis = req.MaxLagMillis
