@@ -28,6 +28,23 @@ const (
 	noMajority  Kind = "no-majority"
 	arbiterFull Kind = "arbiter-full" // The arbiter answers only reads.
 	flagOff     Kind = "flag-off"
+
+	// These harm Percent of the calls. No probe fails.
+	slow       Kind = "slow"        // The participant's database.
+	slowWrites Kind = "slow-writes" // The same, but its probes are timely.
+	lossy      Kind = "lossy"       // All links of a region, also that to the arbiter.
+	// intermittent is serviceDown for Percent of each cycle.
+	intermittent Kind = "intermittent"
+	rolledBack   Kind = "rolled-back" // The participant's database is refused.
+	unusedDown   Kind = "unused"      // A participant that no request uses.
+	overload     Kind = "overload"    // The region gets ten times its usual calls, and answers most of them late.
+
+	// An operator's commands. The second and the later ones are undone after For.
+	failoverCommand Kind = "failover"
+	drainCommand    Kind = "drain"
+	keepOutCommand  Kind = "keep-out"
+	automationOff   Kind = "automation-off"
+	drainingStop    Kind = "drain-on-stop"
 )
 
 const (
@@ -39,6 +56,7 @@ const (
 	smallBudget = 20
 	largeBudget = 2000
 	reportLease = 10 * second
+	cycle       = 27 * second
 )
 
 type site struct {
@@ -53,7 +71,10 @@ type site struct {
 func (s *site) loseDisks() { *s = site{at: s.at, name: s.name, refused: true} }
 
 // brokenRules are the mutants of the modelled work.
-type brokenRules struct{ ignoresTrimMarks, trimsPastCovered, keepsNoDefinitions bool }
+type brokenRules struct {
+	ignoresTrimMarks, trimsPastCovered, keepsNoDefinitions bool
+	commandBlocks, wakesNoCalls, uncoversAtOnce            bool
+}
 
 type deployment struct {
 	w        *World
@@ -63,17 +84,22 @@ type deployment struct {
 	decide   func(survival.View) survival.Action
 	broken   brokenRules
 	budget   int
+	// clients is nil in a run without the oracle.
+	clients *clients
 
-	roster   survival.Roster
-	revision int
-	owners   slot.Map
-	run      *failover.Run
+	roster     survival.Roster
+	intentions survival.Intentions
+	revision   int
+	owners     slot.Map
+	run        *failover.Run
 	// The arbiter has a slot's decisions above trimmed, up to commits.
 	commits, trimmed [groups]int
 	// The arbiter has the definitions in kept.
 	acknowledged, kept big.Int
 	// homes are the regions that last adopted each slot's accounts.
 	homes [groups]*site
+	// isBlocked means that a lossy failover's policy refuses payments.
+	isBlocked bool
 
 	done                             map[survival.Kind]int
 	deposed, failovers, wiped, plans int
@@ -88,9 +114,9 @@ func newDeployment(seed uint64, regions int) *deployment {
 		s := &site{at: at, name: name}
 		d.sites = append(d.sites, s)
 		for n := range 2 {
-			c := &watcher{d: d, site: s, node: n, name: fmt.Sprint(name, n)}
+			c := &watcher{d: d, site: s, node: n, name: fmt.Sprint(name, n), pulses: map[string]survival.Pulse{}}
 			d.watchers = append(d.watchers, c)
-			w.after(w.rng.Int64N(second), func() { w.every(second, c.observe); w.every(second/4, c.work) })
+			w.after(w.rng.Int64N(second), func() { w.every(second, c.observe); w.every(second/4, c.work); w.every(second/4, c.ping) })
 		}
 	}
 	for g := range groups {
@@ -105,7 +131,12 @@ func newDeployment(seed uint64, regions int) *deployment {
 // play runs a script, whose times start now, for a while.
 func (d *deployment) play(script Script, millis int64) {
 	for _, f := range script {
-		d.w.after(f.At, func() { d.inject(f) })
+		d.w.after(f.At, func() {
+			if d.clients != nil {
+				d.clients.note(f)
+			}
+			d.inject(f)
+		})
 	}
 	end := d.w.now + millis
 	d.w.step(func() bool { return d.w.now >= end })
@@ -114,6 +145,13 @@ func (d *deployment) play(script Script, millis int64) {
 func (d *deployment) inject(f Fault) {
 	d.w.say("fault %s: region %d, node %d, to %d, for %d ms", f.Kind, f.Region, f.Node, f.To, f.For)
 	s := d.sites[f.Region]
+	if f.Kind == intermittent {
+		for at := int64(0); at < min(f.For, 60*minute); at += cycle {
+			down := Fault{Kind: serviceDown, Region: f.Region, At: d.w.now + at, For: min(cycle*int64(f.Percent)/100, f.For-at)}
+			d.w.after(at, func() { d.inject(down) })
+		}
+	}
+	d.command(f)
 	if f.Kind == wipe {
 		f.Kind = kill
 		// Losing the only current disks needs an operator.
@@ -147,12 +185,25 @@ func (d *deployment) reads(s *site) bool {
 func (d *deployment) writes(s *site) bool { return d.reads(s) && !d.suffers(nil, arbiterFull) }
 
 func (d *deployment) works(s *site) bool {
-	return d.writes(s) && !s.refused && !d.suffers(s, storeDown, serviceDown)
+	return d.writes(s) && !s.refused && !d.suffers(s, storeDown, serviceDown, rolledBack)
 }
 
 func (d *deployment) calls(from, to *site) bool {
 	isDown := slices.ContainsFunc(d.faults, func(f Fault) bool { return f.Kind == link && f.Region == from.at && f.To == to.at })
 	return from == to || !isDown && d.runs(from) && d.runs(to) && !d.suffers(from, Cut) && !d.suffers(to, Cut)
+}
+
+// latePercent returns how many of the calls from one region to a participant in another, or in the same, are late.
+func (d *deployment) latePercent(from, to *site) (percent int) {
+	for _, f := range d.faults {
+		switch {
+		case (f.Kind == slow || f.Kind == slowWrites) && f.Region == to.at, f.Kind == lossy && from != to && (f.Region == from.at || f.Region == to.at):
+			percent = max(percent, f.Percent)
+		case f.Kind == overload && f.Region == to.at:
+			percent = max(percent, 80)
+		}
+	}
+	return percent
 }
 
 func (d *deployment) isCurrent(s *site) bool {
@@ -196,7 +247,8 @@ func (d *deployment) change(g int, transition func(slot.Owner) (slot.Owner, erro
 }
 
 func (d *deployment) serves(g int) bool {
-	return d.owners[g].Status == slot.Active && d.homes[g] == d.ownerOf(g) && d.works(d.homes[g])
+	isRefused := d.isBlocked && d.owners[g].Lost != 0
+	return d.owners[g].Status == slot.Active && d.homes[g] == d.ownerOf(g) && d.works(d.homes[g]) && !isRefused
 }
 
 // inService reports whether a payment between any two accounts would succeed.
@@ -241,9 +293,14 @@ func (d *deployment) checkStores(s *site) {
 	}
 }
 
+// receivers returns the regions that must store a new definition.
+func (d *deployment) receivers() []*site {
+	return slices.DeleteFunc(slices.Clone(d.sites), func(s *site) bool { return d.roster.IsOut(s.name) })
+}
+
 // define acknowledges a new definition at a current region, if every region that is not out can store it.
 func (d *deployment) define(at *site) {
-	receivers := slices.DeleteFunc(slices.Clone(d.sites), func(s *site) bool { return d.roster.IsOut(s.name) })
+	receivers := d.receivers()
 	if !d.isCurrent(at) || slices.ContainsFunc(receivers, func(s *site) bool { return !d.works(s) || !d.calls(at, s) }) {
 		return
 	}

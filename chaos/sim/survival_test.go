@@ -51,7 +51,7 @@ func inEachRegion(t *testing.T, name string, test func(t *testing.T, d *deployme
 }
 
 func TestSurvivalOfOneFault(t *testing.T) {
-	for kind, limit := range map[Kind]int64{kill: 15, freeze: 15, wipe: 15, Cut: 15, noArbiter: 15, storeDown: 45, serviceDown: 45, link: 45} {
+	for kind, limit := range map[Kind]int64{kill: 8, freeze: 8, wipe: 8, Cut: 8, noArbiter: 12, storeDown: 12, serviceDown: 12, link: 12} {
 		inEachRegion(t, string(kind), func(t *testing.T, d *deployment, at, next int) {
 			d.play(Script{{Kind: kind, Region: at, To: next, For: 90 * second}}, minute)
 			d.awaitRestored(t)
@@ -79,7 +79,7 @@ func TestSurvivalWithoutAFailover(t *testing.T) {
 		rolling = append(rolling, Fault{Kind: restart, Region: n / 2, Node: n % 2, At: int64(n) * 21 * second, For: 20 * second})
 	}
 	for at := range 3 {
-		shared = append(shared, Fault{Kind: serviceDown, Region: at, For: minute + int64(at)*4*second})
+		shared = append(shared, Fault{Kind: serviceDown, Region: at, For: minute + int64(at)*2*second})
 	}
 	for name, script := range map[string]Script{
 		"rolling restarts":      rolling,

@@ -27,6 +27,13 @@ type watcher struct {
 	report             survival.Report
 	reportedAt, readAt int64
 	detector           survival.Detector
+	recent             []observation
+	pulses             map[string]survival.Pulse
+	// seenRevision is the roster's at the last reading, and has been since changedAt.
+	seenRevision int
+	changedAt    int64
+	stopVerdict  survival.Stop
+	recovered    string
 
 	action      survival.Action
 	revision    int
@@ -48,43 +55,7 @@ func (c *watcher) stop(isOrderly bool) {
 		c.report.Stopping = true
 	}
 	c.detector, c.action, c.readAt = survival.Detector{}, survival.Action{}, 0
-}
-
-func (c *watcher) publish() {
-	d := c.d
-	r := survival.Report{Region: c.site.name, Member: c.name, Beat: c.report.Beat + 1, Peers: 2, Wants: !d.suffers(nil, flagOff)}
-	if d.suffers(c.site, storeDown) {
-		r.FailingStore = "the journal"
-		r.LacksService = true
-	}
-	if d.suffers(c.site, serviceDown) {
-		r.FailingService = "the ledger"
-		r.LacksService = true
-	}
-	for _, s := range d.sites {
-		if !d.calls(c.site, s) {
-			r.Unreachable = append(r.Unreachable, s.name)
-		}
-	}
-	for g := range groups {
-		if from := c.strandedBy(g); from != "" {
-			r.Stranded = append(r.Stranded, from)
-		}
-	}
-	if d.roster.Phase == survival.Entering {
-		r.EpochSum = survival.EpochSum(&d.owners)
-		for n := range slot.Count {
-			if d.owners[n].Region == r.Region && d.homes[n%groups] == c.site {
-				if r.Adopted = append(r.Adopted, n); d.owners[n].Strict {
-					r.Protected = append(r.Protected, n)
-				}
-			}
-		}
-	}
-	if c.readAt == 0 { // The first report precedes the first probe.
-		r = survival.Report{Region: r.Region, Member: r.Member, Beat: r.Beat, Wants: r.Wants, FailingStore: "a coordinator that is starting"}
-	}
-	c.report, c.reportedAt = r, d.w.now
+	c.recent, c.pulses = nil, map[string]survival.Pulse{}
 }
 
 // strandedBy names the region from which a slot has only partly arrived, or returns "".
@@ -115,13 +86,23 @@ func (c *watcher) observe() {
 		}
 	}
 	v := survival.View{Self: c.site.name, Member: c.name, Roster: d.roster, Owners: &d.owners, FailbackAfter: time.Minute,
-		OverBudget: d.isOverBudget(), KeepFor: keepFor * ms, NowMillis: now}
-	v.Regions = c.detector.Observe(v.Self, regionNames[:len(d.sites)], reports, time.Duration(now-c.readAt)*ms)
+		OverBudget: d.isOverBudget(), KeepFor: keepFor * ms, NowMillis: now, Intentions: d.intentions}
+	v.Regions = c.detector.Read(survival.Reading{Self: v.Self, Regions: regionNames[:len(d.sites)], Reports: reports,
+		Elapsed: time.Duration(now-c.readAt) * ms, Roster: d.roster, Pulses: c.pulses})
 	c.readAt = now
+	if c.seenRevision != d.revision {
+		c.seenRevision, c.changedAt = d.revision, now
+	}
+	v.JustChanged = time.Duration(now-c.changedAt)*ms < survival.Precedence
 	if d.run != nil {
 		v.Moving = []string{d.run.Plan.From, d.run.Plan.To}
 	}
-	if next := d.decide(v); c.action.Kind == survival.Wait || next.Interrupts(c.action) || now-c.startedAt > actionDeadline {
+	if !slices.ContainsFunc(v.Regions, func(h survival.Health) bool { return h.Name == c.recovered && h.Healthy > 0 && d.roster.IsOut(h.Name) }) {
+		c.recovered = ""
+	}
+	v.Recovered = c.recovered
+	c.stopVerdict = survival.DecideStop(v)
+	if next := d.decide(v); c.action.Kind == survival.Wait || next.Interrupts(c.action) || v.Outdates(c.action) || now-c.startedAt > actionDeadline {
 		c.action, c.revision, c.startedAt, c.heads = next, d.revision, now, nil
 		c.hasRestored = false
 		c.epochSum = survival.EpochSum(&d.owners)
@@ -139,6 +120,9 @@ func (c *watcher) work() {
 	}
 	d.w.say("%s: %s %s: %s", c.name, a.Kind, a.Region, a.Why)
 	d.done[a.Kind]++
+	if a.Kind == survival.Recover {
+		c.recovered = a.Region
+	}
 	if a.Then == nil {
 		return
 	}
@@ -147,6 +131,7 @@ func (c *watcher) work() {
 	}
 	d.roster = *a.Then
 	d.revision++
+	c.observe()
 }
 
 // advance reports whether the action's work has ended.
@@ -173,6 +158,8 @@ func (c *watcher) advance() bool {
 		return c.recoverSite(d.named(c.action.Region))
 	case survival.FailBack:
 		return c.failBack(d.named(c.action.Region))
+	case survival.Drain:
+		return c.drain(d.named(c.action.Region))
 	case survival.Wait, survival.Record, survival.Enter:
 	}
 	return true
@@ -217,10 +204,14 @@ func (c *watcher) recoverSite(s *site) bool {
 	if c.revision != d.revision {
 		return true
 	}
-	if d.isCovered(s) {
-		d.w.fail("%s is being recovered while it may be promoted", s.name)
+	if replacesData := s.refused || d.broken.uncoversAtOnce; replacesData && d.isCovered(s) {
+		if d.works(c.site) || d.broken.uncoversAtOnce {
+			d.roster = *d.roster.Uncover(s.name)
+			d.revision++
+		}
+		return false
 	}
-	if !d.calls(c.site, s) || !d.calls(s, c.site) || !d.writes(s) || d.suffers(s, storeDown, serviceDown) {
+	if !d.calls(c.site, s) || !d.calls(s, c.site) || !d.writes(s) || d.suffers(s, storeDown, serviceDown, rolledBack, unusedDown) {
 		return false
 	}
 	for g, o := range d.owners[:groups] {
@@ -275,6 +266,7 @@ func (c *watcher) failBack(to *site) bool {
 			return false
 		}
 	}
+	delete(d.intentions.Homes, to.name)
 	return true
 }
 

@@ -1,8 +1,6 @@
 package survival
 
 import (
-	"cmp"
-	"fmt"
 	"slices"
 	"time"
 
@@ -37,6 +35,8 @@ const (
 	Admit Kind = "admit"
 	// FailBack moves the region's slots back to it.
 	FailBack Kind = "fail back"
+	// Drain notes the region's slots in Intentions.Homes, and hands them to the watcher's. It aborts a move to the region.
+	Drain Kind = "drain"
 )
 
 // Action is one step of a watcher.
@@ -65,7 +65,16 @@ type View struct {
 	OverBudget bool
 	KeepFor    time.Duration
 	NowMillis  int64
+	// Intentions must not be older than Roster.
+	Intentions Intentions
+	// JustChanged means that the watcher has seen the roster change within Precedence.
+	JustChanged bool
+	// Recovered names the region that the watcher has recovered last, for as long as it is out and healthy.
+	Recovered string
 }
+
+// Precedence is how long the region that was put out last leaves the promotion to the others.
+const Precedence = 10 * time.Second
 
 // The waits before a failback that follows a relapse, and the time after which earlier failovers no longer count.
 const (
@@ -73,9 +82,6 @@ const (
 	longestWait      = time.Hour
 	stableAfter      = 2 * longestWait
 )
-
-// recoveredFor is how long a region must be healthy before it puts a failing one out. After a shared fault, one always recovers first.
-const recoveredFor = 10 * time.Second
 
 // Decide returns the next action. Usually only one coordinator gets one, but it is safe if several do.
 func Decide(v View) Action {
@@ -89,26 +95,24 @@ func Decide(v View) Action {
 	if !AllStrict(v.Owners) {
 		return Action{Kind: Record, Why: "a manual failover or a restore of the arbiter has ended the protection", Then: &Roster{Phase: Entering}}
 	}
-	if v.Roster.Regions[v.Self].State != Current {
+	if !v.isCurrent(v.Self) {
 		return v.promote(self)
 	}
-	for i := range v.Regions {
-		if other := &v.Regions[i]; other != self && !v.Roster.IsOut(other.Name) {
-			if why := v.suspicion(self, other); why != "" {
-				return v.depose(other.Name, why)
-			}
-		}
+	if choices := Choose(v); len(choices) > 0 {
+		return v.depose(choices[0])
 	}
-	for _, step := range []func(*Health) Action{v.continueTaking, v.takeSlots, v.finishTaking, v.takeStranded, v.trim, v.uncover, v.rejoin, v.failBack, v.rebuild} {
+	for _, step := range []func(*Health) Action{v.continueTaking, v.takeSlots, v.finishTaking, v.takeStranded, v.trim, v.rejoin, v.drain, v.failBack, v.rebuild} {
 		for i := range v.Regions {
 			if action := step(&v.Regions[i]); action.Kind != Wait {
 				return action
 			}
 		}
 	}
-	// Leaving erases the roster, which is the only record of an outdated region. Only the leader knows that no failback is due.
-	isOutdated := func(h Health) bool { return v.Roster.Regions[h.Name].State != Current }
-	if v.leads() && v.everyCoordinator(false) && v.isSettled() && !slices.ContainsFunc(v.Regions, isOutdated) {
+	// Leaving erases the roster, which is the only record of an outdated region. It also cancels a failback that is not due yet.
+	isAwaited := func(h Health) bool {
+		return !v.isCurrent(h.Name) || v.hasSlotsAway(h.Name) && v.hasWaitedForFailback(&h)
+	}
+	if v.leads() && v.everyCoordinator(false) && v.isSettled() && !slices.ContainsFunc(v.Regions, isAwaited) {
 		return Action{Kind: Record, Why: "no coordinator has --survive region", Then: &Roster{}}
 	}
 	return Action{}
@@ -138,6 +142,8 @@ func (v *View) region(name string) *Health {
 func (v *View) ownsSlots(region string) bool {
 	return slices.ContainsFunc(v.Owners[:], func(o slot.Owner) bool { return o.Region == region })
 }
+
+func (v *View) isCurrent(region string) bool { return v.Roster.Regions[region].State == Current }
 
 // leads reports whether the watcher's region is the first current one that has a watcher.
 func (v *View) leads() bool {
@@ -184,56 +190,15 @@ func (v *View) enter() Action {
 	return Action{}
 }
 
-// suspicion says why another region should be put out, or returns "".
-func (v *View) suspicion(self, other *Health) string {
-	if why := failure(self, other); why != "" {
-		return why
+func (v *View) depose(c Choice) Action {
+	isFailover := v.ownsSlots(c.Region)
+	roster := v.Roster.PutOut(c.Region, c.Why, isFailover, v.NowMillis)
+	m := roster.Regions[c.Region]
+	m.Relapses = c.relapses(v.Roster.Regions[c.Region])
+	if isFailover && v.region(c.Region).Leaving { // A planned stop does not lengthen the wait before a failback.
+		m.Failovers--
 	}
-	if max(self.CutOff[other.Name], other.CutOff[self.Name]) >= CutOffFor && v.outranks(self, other) {
-		return fmt.Sprintf("its link to %s has been down for %v", self.Name, CutOffFor)
-	}
-	isFitter := self.Healthy > 0 && (!isStalled(self.Name, v.Roster, v.Regions) || v.outranks(self, other))
-	if v.OverBudget && isFitter && isStalled(other.Name, v.Roster, v.Regions) { // A full arbiter would stop every payment.
-		return "it has stopped replicating, and the arbiter is over its budget"
-	}
-	return ""
-}
-
-// failure says why another region serves nobody, or returns "".
-func failure(self, other *Health) string {
-	switch {
-	case other.isSilent():
-		return fmt.Sprintf("it has not reported to the arbiter for %v", other.Silent.Truncate(time.Second))
-	case other.Failing >= FailingFor && (self.Healthy >= recoveredFor || self.Failing > 0 && other.StoreFailing >= FailingFor):
-		return fmt.Sprintf("%s has committed nothing for %v", cmp.Or(other.Reports[0].FailingStore, other.Reports[0].FailingService), other.Failing.Truncate(time.Second))
-	}
-	return ""
-}
-
-// outranks decides which of two regions continues when their link fails. self is current.
-func (v *View) outranks(self, other *Health) bool {
-	switch {
-	case v.Roster.Regions[other.Name].State != Current:
-		return true
-	case (self.Failing == 0) != (other.Failing == 0):
-		return self.Failing == 0
-	case v.ownsSlots(self.Name) != v.ownsSlots(other.Name):
-		return v.ownsSlots(self.Name)
-	}
-	return v.index(self.Name) < v.index(other.Name)
-}
-
-func (v *View) depose(region, why string) Action {
-	m := v.Roster.Regions[region]
-	m.Covered = m.State == Current
-	m.LeftMillis = cmp.Or(m.LeftMillis, v.NowMillis)
-	m.Why = why
-	m.State = Out
-	if v.ownsSlots(region) {
-		m.Displaced = true
-		m.Failovers++
-	}
-	return Action{Kind: Record, Region: region, Why: "it is out, because " + why, Then: v.Roster.with(region, m)}
+	return Action{Kind: Record, Region: c.Region, Why: "it is out, because " + c.Why, Then: roster.with(c.Region, m)}
 }
 
 // isTaker reports whether the watcher's region should fail over a region that is out. The target of a running operation keeps that task.
@@ -244,7 +209,7 @@ func (v *View) isTaker(from string) bool {
 	if len(v.Moving) == 2 && v.Moving[0] == from && v.canAct(*v.region(v.Moving[1])) {
 		return v.Moving[1] == v.Self
 	}
-	return v.leads()
+	return v.heirOf(from) == v.Self
 }
 
 func takeOverIf(isDue bool, h *Health) Action {
@@ -281,7 +246,8 @@ func (v *View) isInvolved(region string) bool {
 // mayRejoin requires links to all current regions, because any of them would put the region out again.
 // While the region is stopping, the reports do not show whether its links work.
 func (v *View) mayRejoin(h *Health) bool {
-	return v.leads() && !h.isStopping() && !slices.ContainsFunc(v.Regions, func(peer Health) bool {
+	isWanted := !v.Intentions.AutomationOff && !v.isKeptOut(h.Name) && !h.Leaving
+	return isWanted && v.leads() && !h.isStopping() && !slices.ContainsFunc(v.Regions, func(peer Health) bool {
 		isCutOff := peer.cannotReach(h.Name) || peer.isBlockedFrom(h) || peer.CutOff[h.Name] > 0 || h.CutOff[peer.Name] > 0
 		return v.Roster.Regions[peer.Name].State == Current && isCutOff
 	})
@@ -300,13 +266,28 @@ func (v *View) mayRecover(h *Health) bool {
 	})
 }
 
-// rejoin waits until the other watchers have had time to see that the region is healthy.
+// rejoin recovers a region during the end of its wait. The wait is short once the cover has ended, because the deployment then depends on the others alone.
 func (v *View) rejoin(h *Health) Action {
 	m := v.Roster.Regions[h.Name]
+	wait := rejoinWait(m)
+	if !m.Covered {
+		wait = min(wait, firstRejoinWait)
+	}
+	if h.hasLackedService {
+		wait = max(wait, firstRejoinWait)
+	}
 	switch {
-	case h.Healthy > longestGap && v.mayRecover(h):
-		m = m.in(Joining)
-		return Action{Kind: Recover, Region: h.Name, Why: "it answers again", Then: v.Roster.with(h.Name, m)}
+	case h.Healthy > max(longestGap, wait-firstRejoinWait) && v.mayRecover(h):
+		action := Action{Kind: Recover, Region: h.Name, Why: "it answers again"}
+		if h.Healthy > wait {
+			action.Then = v.Roster.with(h.Name, m.in(Joining))
+		}
+		if v.Recovered != h.Name {
+			return action
+		}
+		if action.Kind = Record; action.Then != nil {
+			return action
+		}
 	case h.Healthy > 0 && m.State == Joining && v.mayRejoin(h):
 		m = m.in(Current)
 		return Action{Kind: Admit, Region: h.Name, Why: "it has recovered", Then: v.Roster.with(h.Name, m)}
@@ -314,27 +295,35 @@ func (v *View) rejoin(h *Health) Action {
 	return Action{}
 }
 
-// rebuild recovers a region that answers but is not healthy, as when its stores are refused. The region stays out.
-// This may never succeed, so it is the last step. A region keeps its cover while the recovery could only wait for a server.
+// rebuild recovers a region that answers but fails its probes, as when its stores are refused. The region stays out.
+// This may never succeed, so it is the last step. A covered region that only lacks a server needs no rebuild.
 func (v *View) rebuild(h *Health) Action {
-	keepsCover := v.Roster.Regions[h.Name].Covered && slices.ContainsFunc(h.Reports, func(r Report) bool { return r.LacksService })
-	if h.Healthy == 0 && !keepsCover && v.mayRecover(h) {
+	failsProbes := len(h.Reports) == 0 || h.Failing > 0
+	onlyLacksServer := v.Roster.Regions[h.Name].Covered && slices.ContainsFunc(h.Reports, func(r Report) bool { return r.LacksService })
+	if failsProbes && !onlyLacksServer && v.mayRecover(h) {
 		return Action{Kind: Recover, Region: h.Name, Why: "it answers again"}
 	}
 	return Action{}
+}
+
+func (v *View) hasSlotsAway(region string) bool {
+	return v.Roster.Regions[region].Displaced || len(v.Intentions.Homes[region]) > 0
 }
 
 func (v *View) failBack(h *Health) Action {
 	m := v.Roster.Regions[h.Name]
 	isRecovering := slices.ContainsFunc(v.Owners[:], func(o slot.Owner) bool { return o.Lost != 0 })
 	awaitsOtherMove := len(v.Moving) == 2 && v.Moving[1] != h.Name
+	hasSlotsAway := v.hasSlotsAway(h.Name)
 	switch {
-	case !v.leads() || m.State != Current || isRecovering || awaitsOtherMove:
-	case m.Displaced && h.Healthy > FailbackWait(m, v.FailbackAfter):
+	// Another region decides, because a region's own watcher sees neither its links nor whether others serve better.
+	case v.heirOf(h.Name) != v.Self || m.State != Current || isRecovering || awaitsOtherMove || v.isDrained(h.Name) || v.Intentions.AutomationOff:
+	case hasSlotsAway && v.hasWaitedForFailback(h):
 		m.Displaced = false
 		return Action{Kind: FailBack, Region: h.Name, Why: "it is current and healthy", Then: v.Roster.with(h.Name, m)}
-	case !m.Displaced && m.Failovers > 0 && h.Healthy > stableAfter:
+	case !hasSlotsAway && m.Failovers+m.Relapses > 0 && h.Healthy > stableAfter:
 		m.Failovers = 0
+		m.Relapses = 0
 		return Action{Kind: Record, Region: h.Name, Why: "it is stable again", Then: v.Roster.with(h.Name, m)}
 	}
 	return Action{}
@@ -350,16 +339,35 @@ func FailbackWait(m Member, first time.Duration) time.Duration {
 
 // Interrupts reports whether an action must end one that is still running.
 func (a Action) Interrupts(running Action) bool {
-	return a.Kind == Record && running.Kind != Record || a.Kind == TakeOver && (running.Kind != TakeOver || running.Region != a.Region)
+	switch a.Kind {
+	case Record:
+		return running.Kind != Record
+	case TakeOver:
+		return running.Kind != TakeOver || running.Region != a.Region
+	case Promote:
+		return running.Kind != Promote
+	default:
+		return false
+	}
 }
 
-// Outdates reports whether a running action must end, because another watcher has taken over or completed it, or its link has failed again.
+// Outdates reports whether a running action must end, because another watcher has taken over or completed it, its link has failed again,
+// or an operator no longer wants it.
 func (v *View) Outdates(running Action) bool {
 	watcher := watcherOf(v.region(v.Self))
-	isCutOff := max(v.region(v.Self).CutOff[running.Region], v.region(running.Region).CutOff[v.Self]) >= CutOffFor
+	isCutOff := max(v.region(v.Self).CutOff[running.Region], v.region(running.Region).CutOff[v.Self]) >= MoveCost
 	// A region that has stood in for a slow leader gives way. Two recoveries would each cancel the other's seed.
 	leader := slices.IndexFunc(v.Regions, v.canAct)
 	isOutranked := leader >= 0 && leader < v.index(v.Self)
-	return watcher != "" && watcher != v.Member || v.Roster.IsOut(v.Self) && running.Kind != Promote ||
-		running.Kind == Recover && (v.Roster.Regions[running.Region].State == Current || isCutOff || isOutranked)
+	if isReplaced := watcher != "" && watcher != v.Member; isReplaced || v.Roster.IsOut(v.Self) && running.Kind != Promote {
+		return true
+	}
+	switch running.Kind {
+	case Recover:
+		return v.isCurrent(running.Region) || isCutOff || isOutranked || v.isKeptOut(running.Region) || v.Intentions.AutomationOff
+	case FailBack:
+		return v.isDrained(running.Region)
+	default:
+		return false
+	}
 }

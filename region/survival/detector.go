@@ -2,209 +2,193 @@ package survival
 
 import (
 	"cmp"
-	"maps"
 	"slices"
 	"time"
-
-	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
-// This file turns the coordinators' reports into how long each region has been silent, failing or cut off.
+// This file turns a series of readings of the coordinators' reports into each region's Health.
 
-// ReportPrefix starts the key of each coordinator's report in Table.
-const ReportPrefix = "report/"
-
-// Report is what a coordinator writes to the arbiter every second.
-type Report struct {
-	Region string `json:"region"`
-	Member string `json:"member"`
-	// Beat differs between any two reports of a member.
-	Beat uint64 `json:"beat"`
-	// Peers counts the region's running coordinators. Wants means that this one has --survive region.
-	Peers int  `json:"peers"`
-	Wants bool `json:"wants,omitempty"`
-	// Stopping marks the last report of an orderly stop.
-	Stopping bool `json:"stopping,omitempty"`
-	// FailingStore names its etcd or journal, and FailingService a replicated participant, if that commits nothing.
-	FailingStore   string `json:"failing_store,omitempty"`
-	FailingService string `json:"failing_service,omitempty"`
-	// LacksService means that a failing participant or store has no fault that a recovery could repair.
-	LacksService bool `json:"lacks_service,omitempty"`
-	// Unreachable lists the regions whose coordinators do not answer this one.
-	Unreachable []string `json:"unreachable,omitempty"`
-	// Blocked lists those whose gRPC addresses or replicated participants do not answer it. That may include its own.
-	Blocked []string `json:"blocked,omitempty"`
-	// Draining means that it is finishing its requests before a stop, and may have closed its gRPC port.
-	Draining bool `json:"draining,omitempty"`
-	// Stalled lists the regions for which it keeps decisions, and whose journals have not advanced in such a slot for StalledFor.
-	Stalled []string `json:"stalled,omitempty"`
-	// Stranded lists the regions that have handed over a slot whose accounts this coordinator could not fetch,
-	// or from which its region has taken a slot without serving it.
-	Stranded []string `json:"stranded,omitempty"`
-	// Problem says why its last action has failed.
-	Problem string `json:"problem,omitempty"`
-
-	// These are set only while the roster is Entering, and hold for the owners with that EpochSum.
-	// Adopted lists the slots that it holds at their epochs, with their accounts. Protected lists those of them that are strict,
-	// and whose unfinished transactions would all survive the region.
-	EpochSum  uint64 `json:"epoch_sum,omitempty"`
-	Adopted   []int  `json:"adopted,omitempty"`
-	Protected []int  `json:"protected,omitempty"`
-}
-
-// The times after which a region is failed over.
 const (
+	// SilentFor is how long a region may miss its reports. Less is allowed if it also misses its pings, and more on a busy machine.
 	SilentFor = 5 * time.Second
-	// RestartingFor replaces SilentFor after an orderly stop.
+	// RestartingFor replaces SilentFor after an orderly stop without a drain.
 	RestartingFor = 30 * time.Second
-	FailingFor    = 30 * time.Second
-	CutOffFor     = 15 * time.Second
 	// StalledFor applies only while the arbiter is over its budget.
 	StalledFor = 5 * time.Minute
+
+	// FailingFor was the time after which a failing region was failed over.
+	//
+	// Deprecated: Choose weighs the lost traffic against MoveCost.
+	FailingFor = 30 * time.Second
+	// CutOffFor was the time after which a link fault put a region out.
+	//
+	// Deprecated: Choose weighs the lost traffic against MoveCost.
+	CutOffFor = 15 * time.Second
 )
 
-// longestGap is the longest time between two readings that counts. After a longer one, the arbiter may have had no majority, so
-// that nobody could report.
-const longestGap = 3 * time.Second
+const (
+	// longestGap is the longest time between two readings that counts. After a longer one, the arbiter may have had no majority, so
+	// that nobody could report.
+	longestGap = 3 * time.Second
+	// usualGap is the longest time between two readings while the arbiter has a leader.
+	usualGap = 1500 * time.Millisecond
+	// A region has vanished only if it has missed two reports, and the observer's own have succeeded for the time of one.
+	vanishedReports = 2 * time.Second
+	ownReports      = time.Second
+)
 
-// Health describes a region. Each duration is 0 if its condition does not hold.
-type Health struct {
-	Name string
-	// Reports are those of its coordinators that have reported within SilentFor, ordered by member.
+// Reading is one round of a watcher.
+type Reading struct {
+	// Self is the observer's region.
+	Self    string
+	Regions []string
+	// Reports come from one linearizable read, and the oldest is first.
 	Reports []Report
-	Silent  time.Duration
-	// Restarting means that its newest report is that of an orderly stop.
-	Restarting bool
-	// Failing is how long all of its coordinators have named a failing store or service. StoreFailing counts only stores.
-	Failing, StoreFailing time.Duration
-	// CutOff is how long none of its coordinators has reached another region that was reporting.
-	CutOff map[string]time.Duration
-	// Healthy is how long it has been reporting, not failing, and connected in both directions to the observer.
-	Healthy time.Duration
+	// Elapsed is the time since the previous reading.
+	Elapsed time.Duration
+	Roster  Roster
+	// Pulses has the observer's pings of the other regions.
+	Pulses map[string]Pulse
 }
 
-func (h *Health) isSilent() bool {
-	return h.Silent >= RestartingFor || h.Silent >= SilentFor && !h.Restarting
-}
-
-// all is false for a region without reports.
-func (h *Health) all(holds func(Report) bool) bool {
-	return len(h.Reports) > 0 && !slices.ContainsFunc(h.Reports, func(r Report) bool { return !holds(r) })
-}
-
-func (h *Health) cannotReach(region string) bool {
-	return h.all(func(r Report) bool { return slices.Contains(r.Unreachable, region) })
-}
-
-// isCutOffFrom blames the link only for what works within the other region.
-func (h *Health) isCutOffFrom(other Health) bool {
-	worksWithin := other.Failing == 0 && other.hasOpenPorts() && !other.isStopping()
-	return len(other.Reports) > 0 && h.all(func(r Report) bool {
-		return slices.Contains(r.Unreachable, other.Name) || worksWithin && slices.Contains(r.Blocked, other.Name)
-	})
-}
-
-// isBlockedFrom also holds while the other region is failing, which a restart is enough for.
-func (h *Health) isBlockedFrom(other *Health) bool {
-	return other.hasOpenPorts() && h.all(func(r Report) bool { return slices.Contains(r.Blocked, other.Name) })
-}
-
-// isStopping holds from the start of a coordinator's drain until it may be expected back.
-func (h *Health) isStopping() bool {
-	return h.Restarting && h.Silent < RestartingFor || slices.ContainsFunc(h.Reports, func(r Report) bool { return r.Draining })
-}
-
-func (h *Health) hasOpenPorts() bool {
-	return h.all(func(r Report) bool { return !slices.Contains(r.Blocked, h.Name) })
-}
-
-// AreCutOff reports whether the latest reports show a fault of the link between two regions, in either direction.
-func AreCutOff(a, b string, reports []Report) bool {
-	regions := new(Detector).Observe(a, []string{a, b}, reports, 0)
-	return regions[0].CutOff[b] > 0 || regions[1].CutOff[a] > 0
-}
-
-// isStalled reports whether a current region has found that another one has stopped replicating.
-func isStalled(region string, roster Roster, regions []Health) bool {
-	return slices.ContainsFunc(regions, func(h Health) bool {
-		return roster.Regions[h.Name].State == Current && slices.ContainsFunc(h.Reports, func(r Report) bool { return slices.Contains(r.Stalled, region) })
-	})
-}
-
-func (h *Health) isStrandedBy(region string) bool {
-	return slices.ContainsFunc(h.Reports, func(r Report) bool { return slices.Contains(r.Stranded, region) })
-}
-
-// Detector keeps one observer's timers. The zero value is ready. It is not safe for concurrent use.
+// Detector keeps what one observer remembers between readings. The zero value is ready. It is not safe for concurrent use.
 type Detector struct {
 	beats   map[string]beat
 	regions map[string]Health
+	// steady is for how long the readings have come without an unusual gap.
+	steady time.Duration
+	peak   int
 }
 
 type beat struct {
 	number uint64
-	age    time.Duration
+	// Both say for how long the number has not changed. age restarts after a gap in the readings.
+	age, unchanged time.Duration
 }
 
 // Age returns how long a member's report has not changed.
 func (d *Detector) Age(member string) time.Duration { return d.beats[member].age }
 
-// Observe takes a linearizable reading of all reports, oldest first, and the time since the previous one. self is the observer's region.
-func (d *Detector) Observe(self string, regions []string, reports []Report, elapsed time.Duration) []Health {
-	if elapsed > longestGap {
-		*d, elapsed = Detector{}, 0
-	}
-	elapsed = max(elapsed, time.Nanosecond)
-	beats := map[string]beat{}
-	for _, r := range reports {
-		last, isKnown := d.beats[r.Member]
-		beats[r.Member] = beat{r.Beat, lasting(isKnown && last.number == r.Beat, last.age, elapsed)}
-	}
-	d.beats = beats
+// Peak returns the highest number of calls that any region has served in time within one Window.
+func (d *Detector) Peak() int { return d.peak }
 
+// Observe is Read without a roster and without pings.
+func (d *Detector) Observe(self string, regions []string, reports []Report, elapsed time.Duration) []Health {
+	return d.Read(Reading{Self: self, Regions: regions, Reports: reports, Elapsed: elapsed})
+}
+
+// Read returns the health of the reading's regions, in their order.
+func (d *Detector) Read(r Reading) []Health {
+	elapsed := d.advance(r)
+	all := make([]Health, len(r.Regions))
+	for i, name := range r.Regions {
+		all[i] = d.gather(name, r, elapsed)
+	}
+	if self := slices.IndexFunc(all, func(h Health) bool { return h.Name == r.Self }); self >= 0 && all[self].Silent >= longestGap {
+		for i := range all {
+			if i != self { // The arbiter may be refusing every region's reports.
+				all[i].Silent = 0
+			}
+		}
+	}
+	traffic := measure(all, d.peak)
+	d.peak = traffic.peak
 	now := map[string]Health{}
-	for _, name := range regions {
-		now[name] = d.gather(name, reports, elapsed)
-	}
-	for name, h := range now {
-		for other := range maps.Keys(now) {
-			isCutOff := h.isCutOffFrom(now[other])
-			h.CutOff[other] = lasting(isCutOff, d.regions[name].CutOff[other], elapsed)
-		}
-	}
-	all := make([]Health, len(regions))
-	for i, name := range regions {
-		h := now[name]
-		if name != self && now[self].Silent >= longestGap { // The arbiter may be refusing every region's reports.
-			h.Silent = 0
-		}
-		isHealthy := len(h.Reports) > 0 && h.Failing == 0 && h.CutOff[self] == 0 && now[self].CutOff[name] == 0
-		h.Healthy = lasting(isHealthy, d.regions[name].Healthy, elapsed)
-		now[name], all[i] = h, h
+	for i := range all {
+		d.compare(&all[i], all, traffic, r, elapsed)
+		now[all[i].Name] = all[i]
 	}
 	d.regions = now
 	return all
 }
 
-func (d *Detector) gather(region string, reports []Report, elapsed time.Duration) Health {
+// advance ages the reports, and returns the time that counts as elapsed.
+func (d *Detector) advance(r Reading) time.Duration {
+	elapsed, hasGap := max(r.Elapsed, time.Nanosecond), r.Elapsed > longestGap
+	d.steady = lasting(r.Elapsed <= usualGap, d.steady, elapsed)
+	beats := map[string]beat{}
+	for _, report := range r.Reports {
+		last, isKnown := d.beats[report.Member]
+		isUnchanged := isKnown && last.number == report.Beat
+		beats[report.Member] = beat{report.Beat, lasting(isUnchanged && !hasGap, last.age, elapsed), lasting(isUnchanged, last.unchanged, elapsed)}
+	}
+	d.beats = beats
+	if hasGap {
+		d.regions = nil
+		return time.Nanosecond
+	}
+	return elapsed
+}
+
+func (d *Detector) gather(region string, r Reading, elapsed time.Duration) Health {
 	last := d.regions[region]
-	h := Health{Name: region, Silent: last.Silent + elapsed, Restarting: last.Restarting, CutOff: map[string]time.Duration{}}
-	for _, r := range reports {
-		age := d.Age(r.Member)
-		if r.Region != region {
+	h := Health{Name: region, Silent: last.Silent + elapsed, Restarting: last.Restarting, Leaving: last.Leaving && last.Restarting}
+	hasFreshReport := false
+	for _, report := range r.Reports {
+		if report.Region != region {
 			continue
 		}
-		if age <= h.Silent { // Ages are equal after the timers have restarted, and the later report is then the newer.
-			h.Silent, h.Restarting = age, r.Stopping
+		b := d.beats[report.Member]
+		hasFreshReport = hasFreshReport || b.unchanged < vanishedReports
+		h.hasRecentStop = h.hasRecentStop || report.Stopping && b.age < RestartingFor
+		if b.age <= h.Silent { // Ages are equal after the timers have restarted, and the later report is then the newer.
+			h.Silent = b.age
+			h.Restarting = report.Stopping
+			h.Leaving = report.Stopping && report.Leaving
 		}
-		if age < SilentFor && !r.Stopping {
-			h.Reports = append(h.Reports, r)
+		if b.age < SilentFor && !report.Stopping {
+			h.Reports = append(h.Reports, report)
 		}
 	}
+	if pulse, isPinged := r.Pulses[region]; isPinged {
+		h.Patience = pulse.Patience()
+		h.Vanished = pulse.HasJustStopped() && !hasFreshReport && !h.Restarting && d.steady >= ownReports
+	}
+	if h.Vanished {
+		h.Reports = nil
+	}
 	slices.SortFunc(h.Reports, func(a, b Report) int { return cmp.Compare(a.Member, b.Member) })
+	if len(h.Reports) > 0 {
+		h.Leaving = h.all(func(r Report) bool { return r.Leaving })
+	}
 	h.Failing = lasting(h.all(func(r Report) bool { return r.FailingStore != "" || r.FailingService != "" }), last.Failing, elapsed)
 	h.StoreFailing = lasting(h.all(func(r Report) bool { return r.FailingStore != "" }), last.StoreFailing, elapsed)
+	lacksService := h.Failing > 2*MoveCost && h.all(func(r Report) bool { return r.LacksService })
+	h.hasLackedService = r.Roster.IsOut(region) && (last.hasLackedService || lacksService)
 	return h
+}
+
+// compare sets the fields of a region that depend on the others.
+func (d *Detector) compare(h *Health, all []Health, traffic traffic, r Reading, elapsed time.Duration) {
+	last := d.regions[h.Name]
+	h.CutOff, h.Worse, h.LinkLoss = map[string]time.Duration{}, map[string]time.Duration{}, map[string]time.Duration{}
+	h.isOverloaded = traffic.isStrained(h.Name)
+	isHealthy := len(h.Reports) > 0 && h.Failing == 0
+	for i := range all {
+		other := &all[i]
+		if other == h {
+			continue
+		}
+		h.CutOff[other.Name] = lasting(h.isCutOffFrom(*other), last.CutOff[other.Name], elapsed)
+		disadvantage, linkLoss := traffic.disadvantage(h, other), traffic.linkLoss(h, other)
+		if other.Name == r.Self {
+			isHealthy = isHealthy && disadvantage < leastLoss && linkLoss < leastLoss
+			// A region without traffic has few calls, so each bad one counts against one that has served badly before.
+			isOnProbation := r.Roster.IsOut(h.Name) && r.Roster.Regions[h.Name].Relapses > 0
+			isHealthy = isHealthy && (!isOnProbation || !traffic.hasBadCall(h, other))
+		}
+		if r.Roster.IsOut(h.Name) {
+			continue
+		}
+		if h.Name == r.Self {
+			isHealthy = isHealthy && disadvantage < leastLoss
+		}
+		h.Worse[other.Name] = accrue(last.Worse[other.Name], disadvantage, elapsed)
+		if !r.Roster.IsOut(other.Name) {
+			h.LinkLoss[other.Name] = accrue(last.LinkLoss[other.Name], linkLoss, elapsed)
+		}
+	}
+	h.Healthy = lasting(isHealthy, last.Healthy, elapsed)
 }
 
 // lasting returns how long a condition has held.
@@ -213,19 +197,4 @@ func lasting(holds bool, before, elapsed time.Duration) time.Duration {
 		return 0
 	}
 	return before + elapsed
-}
-
-// covers reports whether the reports about these owners together list every slot.
-func covers(regions []Health, owners *slot.Map, listed func(Report) []int) bool {
-	slots, sum := map[int]bool{}, EpochSum(owners)
-	for _, h := range regions {
-		for _, r := range h.Reports {
-			for _, n := range listed(r) {
-				if r.EpochSum == sum {
-					slots[n] = true
-				}
-			}
-		}
-	}
-	return len(slots) == slot.Count
 }

@@ -19,7 +19,7 @@ func Obstacle(roster Roster, owners *slot.Map, regions []Health) string {
 		case roster.Regions[h.Name].Trimmed:
 			unfit = append(unfit, fmt.Sprintf("region %s is out, and the arbiter no longer keeps a copy of finished commits for it", h.Name))
 		case roster.Regions[h.Name].Covered:
-			unfit = append(unfit, fmt.Sprintf("region %s is out, and the arbiter keeps what it lacks", h.Name))
+			unfit = append(unfit, fmt.Sprintf("region %s is %s, and the arbiter keeps what it lacks", h.Name, state))
 		case state != Current:
 			unfit = append(unfit, fmt.Sprintf("region %s is %s", h.Name, state))
 		case len(h.Reports) == 0:

@@ -10,6 +10,7 @@
 package survival
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -62,8 +63,11 @@ type Member struct {
 	Displaced bool `json:"displaced,omitempty"`
 	// Failovers counts those since it was last stable. It lengthens the wait before a failback.
 	Failovers int `json:"failovers,omitempty"`
-	// Covered means that it is Out, and that the arbiter has every decision and account definition that it lacks.
-	// Only a Current region becomes Covered. That ends before a recovery may replace its stores.
+	// Relapses is at least 1 once it was put out for serving badly, and rises if that recurs before it is stable.
+	// It lengthens the wait before a rejoin.
+	Relapses int `json:"relapses,omitempty"`
+	// Covered means that it is not Current, and that the arbiter has every decision and account definition that it lacks.
+	// Only a Current region becomes Covered. That lasts through its recovery, and ends before a step replaces any of its data.
 	Covered bool `json:"covered,omitempty"`
 	// Trimmed means that it is Out and not Covered, and that decisions are removed without it.
 	Trimmed bool `json:"trimmed,omitempty"`
@@ -82,9 +86,9 @@ type Roster struct {
 // in returns the entry for another state than Out.
 func (m Member) in(state State) Member {
 	m.State = state
-	m.Covered = false
 	m.Trimmed = false
 	if state == Current {
+		m.Covered = false
 		m.LeftMillis = 0
 		m.Why = ""
 	}
@@ -96,6 +100,35 @@ func (r Roster) with(region string, m Member) *Roster {
 	maps.Copy(changed.Regions, r.Regions)
 	changed.Regions[region] = m
 	return &changed
+}
+
+// PutOut returns the roster in which a region is out. It is covered if it was current, or was covered already.
+func (r Roster) PutOut(region, why string, ownsSlots bool, nowMillis int64) *Roster {
+	m := r.Regions[region]
+	m.Covered = m.Covered || m.State == Current
+	m.LeftMillis = cmp.Or(m.LeftMillis, nowMillis)
+	m.Why = why
+	m.State = Out
+	if ownsSlots {
+		m.Displaced = true
+		m.Failovers++
+	}
+	return r.with(region, m)
+}
+
+// Forgive returns the roster in which a region's earlier failures no longer lengthen its waits.
+func (r Roster) Forgive(region string) *Roster {
+	m := r.Regions[region]
+	m.Failovers = min(m.Failovers, 1)
+	m.Relapses = 0
+	return r.with(region, m)
+}
+
+// Uncover returns the roster in which a region can no longer be promoted. It must be stored before any of the region's data is replaced.
+func (r Roster) Uncover(region string) *Roster {
+	m := r.Regions[region]
+	m.Covered = false
+	return r.with(region, m)
 }
 
 // IsOut reports whether account definitions may be acknowledged without a region.

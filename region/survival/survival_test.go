@@ -29,14 +29,22 @@ func TestDecide(t *testing.T) {
 	is := func(region string, m Member) func(*View) { return func(v *View) { v.Roster.Regions[region] = m } }
 	westOut, northOut := is("west", Member{}), is("north", Member{})
 	silent := func(v *View) { v.Regions[1] = Health{Name: "west", Silent: SilentFor} }
-	failing := func(v *View) { v.Regions[1].Failing = FailingFor }
-	storeFailing := func(d time.Duration) func(*View) {
+	worse := func(by time.Duration) func(*View) {
 		return func(v *View) {
-			v.Regions[0].Healthy, v.Regions[0].Failing = 0, FailingFor
-			v.Regions[1].StoreFailing, v.Regions[1].Reports[0].FailingStore = d, "journal"
+			v.Regions[1].Healthy, v.Regions[1].Worse = 0, map[string]time.Duration{"east": by}
 		}
 	}
-	cutOff := func(v *View) { v.Regions[1].CutOff["east"] = CutOffFor }
+	failing := func(v *View) { worse(MoveCost)(v); v.Regions[1].Failing = time.Second }
+	cutOff := func(v *View) {
+		v.Regions[1].CutOff["east"] = time.Second
+		for i, other := range []string{"west", "east"} {
+			v.Regions[i].Healthy, v.Regions[i].LinkLoss = 0, map[string]time.Duration{other: MoveCost}
+		}
+	}
+	drained := func(d Drained) func(*View) {
+		return func(v *View) { v.Intentions.Drains = map[string]Drained{"west": d} }
+	}
+	manual := func(v *View) { v.Intentions.AutomationOff = true }
 	cutOffNorth := func(v *View) { v.Regions[1].CutOff["north"] = time.Second }
 	stalled := func(v *View) { v.Regions[0].Reports[0].Stalled = []string{"west"} }
 	overBudget := func(v *View) { v.OverBudget = true }
@@ -52,6 +60,7 @@ func TestDecide(t *testing.T) {
 		return Action{Kind: kind, Region: "west", Then: healthyView().Roster.with("west", m)}
 	}
 	depose, takeWest := west(Record, Member{Displaced: true, Failovers: 1, Covered: true}), Action{Kind: TakeOver, Region: "west"}
+	deposeRunning := west(Record, Member{Displaced: true, Failovers: 1, Relapses: 1, Covered: true})
 	for _, c := range []struct {
 		name    string
 		changes changes
@@ -62,11 +71,27 @@ func TestDecide(t *testing.T) {
 		{"restarting", changes{silent, func(v *View) { v.Regions[1].Restarting = true }}, Action{}},
 		{"another coordinator watches", changes{silent, func(v *View) { v.Member = "other" }}, Action{}},
 		{"the watcher is joining", changes{silent, is("east", Member{State: Joining})}, Action{}},
-		{"failing", changes{failing}, depose},
-		{"both were failing", changes{failing, func(v *View) { v.Regions[0].Healthy = time.Second }}, Action{}},
-		{"both are overloaded, and one store probe fails", changes{failing, storeFailing(time.Second)}, Action{}},
-		{"both are failing, and one has lost its store", changes{failing, storeFailing(FailingFor)}, depose},
-		{"the lower index wins a link fault", changes{cutOff}, depose},
+		{"failing", changes{failing}, deposeRunning},
+		{"failing briefly", changes{failing, worse(MoveCost - 1)}, Action{}},
+		{"it has failed, and works now", changes{failing, func(v *View) { v.Regions[1].Healthy = time.Second }}, Action{}},
+		{"slow, with passing probes", changes{worse(MoveCost)}, west(Record, Member{Displaced: true, Failovers: 1, Relapses: 1, Covered: true})},
+		{"it waits after a relapse", changes{is("west", Member{Covered: true, Relapses: 3}), taken}, Action{}},
+		{"it is recovered near the end of its wait", changes{is("west", Member{Relapses: 1}), taken, func(v *View) { v.Regions[1].Healthy = 5 * time.Second }},
+			Action{Kind: Recover, Region: "west"}},
+		{"but only once", changes{is("west", Member{Relapses: 1}), taken, func(v *View) { v.Regions[1].Healthy, v.Recovered = 5*time.Second, "west" }}, Action{}},
+		{"it then only joins", changes{westOut, taken, func(v *View) { v.Recovered = "west" }}, west(Record, Member{State: Joining})},
+		{"no region gives itself slots", changes{is("east", Member{State: Current, Displaced: true})}, Action{}},
+		{"it waits less without a cover", changes{is("west", Member{Relapses: 3}), taken}, west(Recover, Member{State: Joining, Relapses: 3})},
+		{"the automation is off", changes{silent, manual}, Action{}},
+		{"openings wait for no dead region even then", changes{silent, manual, taken}, west(Record, Member{Covered: true})},
+		{"an operator's failover continues even then", changes{westOut, manual}, takeWest},
+		{"it prefers another heir", changes{westOut, func(v *View) { v.Intentions.Heirs = map[string]string{"west": "north"} }}, Action{}},
+		{"drained", changes{drained(Drained{})}, Action{Kind: Drain, Region: "west"}},
+		{"drained and empty", changes{drained(Drained{}), taken, is("west", Member{State: Current, Displaced: true})}, Action{}},
+		{"kept out", changes{drained(Drained{KeepOut: true}), taken, westOut}, Action{}},
+		{"an aborted failback", changes{is("west", Member{State: Current, Displaced: true}),
+			func(v *View) { v.NowMillis, v.Intentions.AbortedMillis = 2000, map[string]int64{"west": 1000} }}, Action{}},
+		{"the lower index wins a link fault", changes{cutOff}, deposeRunning},
 		{"the higher index waits", changes{cutOff, func(v *View) { v.Self, v.Member = "west", "west" }}, Action{}},
 		{"stalled within the budget", changes{stalled}, Action{}},
 		{"replicating over the budget", changes{overBudget}, Action{}},
@@ -83,18 +108,22 @@ func TestDecide(t *testing.T) {
 		{"returned", changes{westOut, taken}, west(Recover, Member{State: Joining})},
 		{"returned without reports", changes{westOut, taken, silent}, Action{Kind: Recover, Region: "west"}},
 		{"cut off from a third region", changes{westOut, taken, cutOffNorth}, Action{}},
-		{"a recovery ends the cover", changes{is("west", Member{Covered: true}), taken}, west(Record, Member{})},
+		{"a recovery keeps the cover", changes{is("west", Member{Covered: true}), taken}, west(Recover, Member{State: Joining, Covered: true})},
+		{"so does a second loss", changes{is("west", Member{State: Joining, Covered: true}), taken, silent}, west(Record, Member{Covered: true})},
+		{"a joining region is never trimmed", changes{is("west", Member{State: Joining, Covered: true}), taken, overBudget}, west(Record, Member{State: Joining})},
 		{"the cover lasts while a participant is down", changes{is("west", Member{Covered: true}), taken,
-			func(v *View) { v.Regions[1].Healthy, v.Regions[1].Reports[0].LacksService = 0, true }}, Action{}},
+			func(v *View) {
+				v.Regions[1].Healthy, v.Regions[1].Failing, v.Regions[1].Reports[0].LacksService = 0, 1, true
+			}}, Action{}},
 		{"the cover lasts while one etcd cluster is down", changes{is("west", Member{Covered: true}), taken, func(v *View) {
-			v.Regions[1].Healthy = 0
+			v.Regions[1].Healthy, v.Regions[1].Failing = 0, 1
 			v.Regions[1].Reports = []Report{{FailingStore: "etcd cluster 1"}, {FailingStore: "etcd", LacksService: true}}
 		}}, Action{}},
 		{"over the budget", changes{is("west", Member{Covered: true}), taken, func(v *View) { v.OverBudget = true }}, west(Record, Member{Trimmed: true})},
 		{"outcomes would expire", changes{is("west", Member{LeftMillis: 1}), taken, func(v *View) { v.KeepFor, v.NowMillis = time.Second, 2000 }},
 			west(Record, Member{Trimmed: true, LeftMillis: 1})},
 		{"trimming awaits it again", changes{is("west", Member{Trimmed: true}), taken}, west(Recover, Member{State: Joining})},
-		{"a joining region is not covered", changes{is("west", Member{State: Joining}), taken, silent}, west(Record, Member{})},
+		{"a lost cover is not regained", changes{is("west", Member{State: Joining}), taken, silent}, west(Record, Member{})},
 		{"joining in vain", changes{is("west", Member{State: Joining}), taken, func(v *View) { v.OverBudget, v.Regions[1].Healthy = true, 2*time.Hour }}, west(Record, Member{})},
 		{"joining", changes{is("west", Member{State: Joining})}, west(Admit, Member{State: Current})},
 		{"displaced", changes{is("west", Member{State: Current, Displaced: true, Failovers: 1})}, west(FailBack, Member{State: Current, Failovers: 1})},
@@ -222,7 +251,7 @@ func TestOnlyACoveredRegionFollowsTheLastCurrentOne(t *testing.T) {
 }
 
 func TestARecoveryEndsWhenItsLinkFailsAgain(t *testing.T) {
-	for down, ends := range map[time.Duration]bool{time.Second: false, CutOffFor: true} {
+	for down, ends := range map[time.Duration]bool{time.Second: false, MoveCost: true} {
 		v := healthyView()
 		v.Roster.Regions["west"], v.Regions[0].CutOff["west"] = Member{}, down
 		if got := v.Outdates(Action{Kind: Recover, Region: "west"}); got != ends {

@@ -8,8 +8,12 @@ import (
 // Exception names a case in which the product is known not to serve although a region could.
 type Exception string
 
-// MidTakeover means that a region has failed while it may have been taking another's slots. It must then return.
-const MidTakeover Exception = "a survivor has failed during its takeover"
+const (
+	// MidTakeover means that a region has failed while it may have been taking another's slots. It must then return.
+	MidTakeover Exception = "a survivor has failed during its takeover"
+	// DeadUnusedPart means that a region that may be out has a Harmless fault. Its promotion waits for all of its participants.
+	DeadUnusedPart Exception = "an unused participant delays a promotion"
+)
 
 // Demand is a period in which requests must be served.
 type Demand struct {
@@ -44,7 +48,7 @@ func (s Schedule) Demands(end time.Duration) (demands []Demand) {
 	for i, from := range changes[:len(changes)-1] {
 		until, faults := changes[i+1], s.active(from)
 		t.begin(from, faults)
-		d := Demand{From: s.settledAt(from), Until: until, Exception: s.exception(faults)}
+		d := Demand{From: s.settledAt(from), Until: until, Exception: t.exception(faults)}
 		if d.From < d.Until && t.couldServe(from, faults) {
 			demands = append(demands, d)
 		}
@@ -86,17 +90,22 @@ func (s Schedule) settledAt(at time.Duration) time.Duration {
 	return at + bound + s.Slack
 }
 
-// exception looks for a fault that began while the deployment was still reacting to an earlier change.
-func (s Schedule) exception(faults []Fault) Exception {
-	for _, second := range faults {
-		isUnsettled := func(change time.Duration) bool {
-			return change > 0 && change < second.From && second.From < s.settledAt(change)
-		}
-		if second.mayPutOut(second.Region) && slices.ContainsFunc(s.changes(second.From), isUnsettled) {
+func (t timeline) exception(faults []Fault) Exception {
+	for _, f := range faults {
+		if f.mayPutOut(f.Region) && t.isUnsettled(f.From) {
 			return MidTakeover
+		}
+		if h := t.regions[f.Region]; f.Kind == Harmless && h != nil && h.mayBeOut {
+			return DeadUnusedPart
 		}
 	}
 	return ""
+}
+
+// isUnsettled reports whether the deployment may still be reacting to the start or the end of an earlier fault.
+func (s Schedule) isUnsettled(at time.Duration) bool {
+	isRecent := func(change time.Duration) bool { return change < at && at < s.settledAt(change) }
+	return slices.ContainsFunc(s.Faults, func(f Fault) bool { return isRecent(f.From) || isRecent(f.Until) })
 }
 
 func (t timeline) begin(at time.Duration, faults []Fault) {
@@ -135,8 +144,8 @@ func (t timeline) couldServe(at time.Duration, faults []Fault) bool {
 // pass lets the regions rejoin that have had no fault for long enough, while nothing else was disturbed.
 func (t timeline) pass(from, until time.Duration, faults []Fault) {
 	isDisturbed := slices.ContainsFunc(faults, func(f Fault) bool { return f.Kind != Harmless })
-	for _, h := range t.regions {
-		if isDisturbed {
+	for name, h := range t.regions {
+		if isDisturbed || slices.ContainsFunc(faults, func(f Fault) bool { return f.Region == name }) {
 			h.calm = 0
 		} else if h.calm += until - from; h.calm >= t.Rejoin {
 			*h = history{}

@@ -16,7 +16,7 @@ type Kind string
 const (
 	// Down kills, freezes or isolates a region.
 	Down Kind = "down"
-	// Stopped is an orderly stop of a region's coordinators without a drain.
+	// Stopped is an orderly stop of a region's coordinators. A drain before it may be impossible.
 	Stopped Kind = "stopped"
 	// Broken harms a store of the region, a participant that requests use, or all of the region's links.
 	Broken Kind = "broken"

@@ -1,0 +1,136 @@
+package survival
+
+import (
+	"testing"
+	"time"
+)
+
+// watch has two regions read their reports once a second. It returns the first region that either should replace, and when.
+func watch(seconds int, report func(region string, second int) Report) (Choice, int) {
+	var detectors [2]Detector
+	for second := range seconds {
+		var reports []Report
+		for _, name := range names[:2] {
+			r := report(name, second)
+			r.Region, r.Member, r.Beat = name, name, uint64(second)
+			reports = append(reports, r)
+		}
+		for i, name := range names[:2] {
+			v := healthyView()
+			v.Self = name
+			v.Regions = detectors[i].Read(Reading{Self: name, Regions: names[:2], Reports: reports, Elapsed: time.Second, Roster: v.Roster})
+			if choices := Choose(*v); len(choices) > 0 {
+				return choices[0], second + 1
+			}
+		}
+	}
+	return Choice{}, 0
+}
+
+func calls(region, participant string, timely, late int) Part {
+	return Part{Kind: Participant, Region: region, Name: participant, Calls: Calls{Timely: timely, Late: late, Demand: timely + late, Served: timely + late}}
+}
+
+func TestChoose(t *testing.T) {
+	usage := map[string]int{"ledger": 900, "stock": 225}
+	inEast := func(parts func(second int) []Part) func(string, int) Report {
+		return func(region string, second int) Report {
+			if region == "east" && second > 0 {
+				return Report{Parts: parts(second), Usage: usage}
+			}
+			return Report{Parts: []Part{calls(region, "ledger", 100, 0)}, Usage: usage}
+		}
+	}
+	always := func(parts ...Part) func(string, int) Report { return inEast(func(int) []Part { return parts }) }
+	cycle := func(down, period int) func(string, int) Report {
+		return inEast(func(second int) []Part {
+			if second%period < down {
+				return []Part{calls("east", "ledger", 0, 100)}
+			}
+			return []Part{calls("east", "ledger", 100, 0)}
+		})
+	}
+	for name, c := range map[string]struct {
+		report func(region string, second int) Report
+		region string
+		after  int
+	}{
+		"all calls are late":           {always(calls("east", "ledger", 0, 100)), "east", 6},
+		"half of them":                 {always(calls("east", "ledger", 50, 50)), "east", 11},
+		"a few":                        {always(calls("east", "ledger", 95, 5)), "", 0},
+		"a participant of a quarter":   {always(calls("east", "stock", 0, 100)), "east", 21},
+		"an unused participant":        {always(calls("east", "sidecar", 0, 100)), "", 0},
+		"an overload":                  {always(calls("east", "ledger", 0, 200)), "", 0},
+		"an overload that serves none": {always(Part{Kind: Participant, Region: "east", Name: "ledger", Calls: Calls{Late: 200, Demand: 200}}), "east", 6},
+		"a dead store in an overload":  {always(calls("east", "ledger", 0, 200), Part{Kind: Store, Cause: Down}), "east", 6},
+		"a starting coordinator":       {always(Part{Kind: Store, Cause: Starting}), "", 0},
+		"a slow link":                  {always(calls("west", "ledger", 0, 40)), "west", 6},
+		"a slow link, and the arbiter": {always(calls("west", "ledger", 0, 40), Part{Kind: Store, Calls: Calls{Timely: 7, Late: 3}}), "east", 6},
+		"short stalls add up":          {cycle(3, 10), "east", 22},
+		"rare stalls are forgotten":    {cycle(3, 60), "", 0},
+		"an older release": {func(region string, _ int) Report {
+			return Report{FailingService: map[string]string{"west": "ledger"}[region]}
+		}, "west", 5},
+		"both are slow": {func(region string, _ int) Report {
+			return Report{Parts: []Part{calls(region, "ledger", 10, map[string]int{"east": 9, "west": 4}[region])}}
+		}, "", 0},
+	} {
+		if got, after := watch(600, c.report); got.Region != c.region || after != c.after {
+			t.Errorf("%s: got %+v after %d s, want %q after %d s", name, got, after, c.region, c.after)
+		}
+	}
+}
+
+func TestARegionVanishesOnlyIfItsPingsAndReportsStopTogether(t *testing.T) {
+	for name, c := range map[string]struct {
+		answers func(tick int) bool
+		reports func(tick int) bool
+		want    time.Duration
+	}{
+		"both stop":           {func(n int) bool { return n < 100 }, func(n int) bool { return n < 100 }, LeastPatience},
+		"only the reports":    {func(int) bool { return true }, func(n int) bool { return n < 100 }, SilentFor},
+		"the link was down":   {func(int) bool { return false }, func(n int) bool { return n < 100 }, SilentFor},
+		"only the pings":      {func(n int) bool { return n < 100 }, func(int) bool { return true }, 0},
+		"a machine that lags": {func(n int) bool { return n < 100 && n%9 == 0 }, func(n int) bool { return n < 100 }, 6 * time.Second},
+	} {
+		var d Detector
+		var pulse Pulse
+		var beat uint64
+		var got time.Duration
+		for n := 0; n < 200 && got == 0; n++ {
+			pulse.Tick(c.answers(n))
+			if c.reports(n) {
+				beat++
+			}
+			reports := []Report{{Region: "east", Member: "e", Beat: uint64(n)}, {Region: "west", Member: "w", Beat: beat}}
+			if d.Read(Reading{Self: "east", Regions: names[:2], Reports: reports, Elapsed: PingEvery, Pulses: map[string]Pulse{"west": pulse}})[1].isSilent() {
+				got = time.Duration(n-99) * PingEvery
+			}
+		}
+		if got != c.want {
+			t.Errorf("%s: it is silent after %v, want %v", name, got, c.want)
+		}
+	}
+}
+
+func TestDecideStop(t *testing.T) {
+	for want, change := range map[Stop]func(*View){
+		AwaitDrain:     func(*View) {},
+		StopBesidePeer: func(v *View) { v.Regions[0].Leaving = false },
+		StopUndrained:  func(v *View) { v.Regions[1].Leaving = true },
+		StopDrained: func(v *View) {
+			v.Roster.Regions["east"] = Member{Covered: true}
+			for n := range v.Owners {
+				v.Owners[n].Region = "west"
+			}
+		},
+	} {
+		v := healthyView()
+		v.Regions[0].Leaving = true
+		v.Regions[1].Reports[0].FollowsIntentions = true // North runs an older release.
+		change(v)
+		if got := DecideStop(*v); got != want {
+			t.Errorf("got %d, want %d", got, want)
+		}
+	}
+}

@@ -1,0 +1,201 @@
+package survival
+
+import (
+	"cmp"
+	"slices"
+	"time"
+)
+
+// This file estimates from one reading which share of the traffic each region and each link loses.
+
+const (
+	// A loss below leastLoss of a part's calls is noise.
+	leastLoss = 0.1
+	// A part is to blame only if its share of bad calls is peerFactor times that of its peer. A fault that both have cancels out.
+	peerFactor = 2
+	// A region is overloaded if its demand is overloadFactor times the highest that any region has served in time, and above leastOverload.
+	overloadFactor = 1.5
+	leastOverload  = 20 * int(Window/time.Second)
+	// Lost traffic is forgotten at forgetRate, so a good probe cannot clear the record of an intermittent fault.
+	forgetRate = 0.1
+	// mostAccrued bounds how long it takes to forget.
+	mostAccrued = 2 * MoveCost
+)
+
+// accrue adds a share of lost traffic to a record, or forgets a little of it.
+func accrue(record time.Duration, loss float64, elapsed time.Duration) time.Duration {
+	if loss <= 0 {
+		loss = -forgetRate
+	}
+	return min(max(0, record+time.Duration(loss*float64(elapsed))), mostAccrued)
+}
+
+// route leads from one region's coordinators to a participant in another region, or in the same.
+type route struct{ from, to, participant string }
+
+// traffic sums the reports of one reading.
+type traffic struct {
+	calls map[route]Calls
+	// usage counts the recent calls by participant, and busiest is its highest count.
+	usage   map[string]int
+	busiest int
+	// overloaded has the regions whose lateness is excused, because a move would only carry it to another.
+	overloaded map[string]bool
+	peak       int
+}
+
+func measure(regions []Health, peak int) traffic {
+	t := traffic{calls: map[route]Calls{}, usage: map[string]int{}, overloaded: map[string]bool{}, peak: peak}
+	received := map[string]Calls{}
+	for _, h := range regions {
+		for _, r := range h.Reports {
+			t.peak = max(t.peak, r.Peak)
+			for name, n := range r.Usage {
+				t.usage[name] += n
+				t.busiest = max(t.busiest, t.usage[name])
+			}
+			for _, p := range r.parts() {
+				if p.Kind == Participant {
+					addTo(t.calls, route{h.Name, p.Region, p.Name}, p.Calls)
+					addTo(received, p.Region, p.Calls)
+				}
+			}
+		}
+	}
+	for _, c := range received {
+		if badShare(c, false) == 0 {
+			t.peak = max(t.peak, min(c.Demand, c.Served))
+		}
+	}
+	for region, c := range received {
+		isAbovePeak := c.Demand > leastOverload && float64(c.Demand) > overloadFactor*float64(t.peak)
+		t.overloaded[region] = isAbovePeak && c.Served > 0
+	}
+	return t
+}
+
+func addTo[K comparable](sums map[K]Calls, key K, c Calls) {
+	sum := sums[key]
+	sum.Add(c)
+	sums[key] = sum
+}
+
+// badShare returns 0 for a share below leastLoss, and for one bad call among good ones.
+func badShare(c Calls, excusesLateness bool) float64 {
+	bad, share := c.Failed, 0.0
+	if !excusesLateness {
+		bad += c.Late
+		share = float64(c.StalledMillis) / float64(Window.Milliseconds())
+	}
+	if bad > 1 || c.Timely == 0 {
+		share = max(share, float64(bad)/float64(max(1, c.Timely+c.Late+c.Failed)))
+	}
+	if share < leastLoss {
+		return 0
+	}
+	return min(share, 1)
+}
+
+// excess returns the part of a share of bad calls for which a peer's share does not account.
+func excess(share, peers float64) float64 {
+	if share < peerFactor*peers {
+		return 0
+	}
+	return share - peers
+}
+
+// weight is 1 for the busiest participant, and 0 for an unused one. Without any traffic, or without a name, every participant counts.
+func (t traffic) weight(participant string) float64 {
+	if t.busiest == 0 || participant == "" {
+		return 1
+	}
+	return float64(t.usage[participant]) / float64(t.busiest)
+}
+
+// storeLoss is that of the region's best coordinator, because it takes the slots of one that has lost its stores.
+func (t traffic) storeLoss(h *Health, excusesLateness bool) float64 {
+	best := 1.0
+	for _, r := range h.Reports {
+		worst := 0.0
+		for _, p := range r.parts() {
+			switch {
+			case p.Kind != Store:
+			case p.Cause == Down, p.Cause == Outdated, p.Cause == Unattended && !h.hasRecentStop:
+				worst = 1
+			default:
+				worst = max(worst, badShare(p.Calls, excusesLateness))
+			}
+		}
+		best = min(best, worst)
+	}
+	return best
+}
+
+// routes returns the routes between two regions in a fixed order, so that sums do not depend on a map's.
+func (t traffic) routes(from, to string) (found []route) {
+	for r := range t.calls {
+		if r.from == from && r.to == to {
+			found = append(found, r)
+		}
+	}
+	slices.SortFunc(found, func(a, b route) int { return cmp.Compare(a.participant, b.participant) })
+	return found
+}
+
+// ownLoss returns the share of its traffic that a region loses in parts that work better in a peer.
+func (t traffic) ownLoss(h, peer *Health) float64 {
+	isExcused := t.overloaded[h.Name]
+	loss := excess(t.storeLoss(h, isExcused), t.storeLoss(peer, false))
+	for _, r := range t.routes(h.Name, h.Name) {
+		peers := t.calls[route{peer.Name, peer.Name, r.participant}]
+		loss += t.weight(r.participant) * excess(badShare(t.calls[r], isExcused), badShare(peers, false))
+	}
+	return loss
+}
+
+// isStrained reports whether an overload makes many of a region's calls late.
+func (t traffic) isStrained(region string) bool {
+	isLate := func(r route) bool { return badShare(t.calls[r], false) > 0 }
+	return t.overloaded[region] && slices.ContainsFunc(t.routes(region, region), isLate)
+}
+
+// hasBadCall reports whether any call to a participant in use was late or has failed in a region, and none in a peer.
+func (t traffic) hasBadCall(h, peer *Health) bool {
+	return slices.ContainsFunc(t.routes(h.Name, h.Name), func(r route) bool {
+		own, peers := t.calls[r], t.calls[route{peer.Name, peer.Name, r.participant}]
+		return t.weight(r.participant) > 0 && own.Late+own.Failed > 0 && peers.Late+peers.Failed == 0
+	})
+}
+
+// disadvantage returns the share of a region's traffic that another would save. It is negative if the other is worse.
+// A region without reports has none, because its silence is judged apart.
+func (t traffic) disadvantage(h, other *Health) float64 {
+	if len(h.Reports) == 0 || len(other.Reports) == 0 {
+		return 0
+	}
+	return min(1, t.ownLoss(h, other)-t.ownLoss(other, h))
+}
+
+// linkLoss returns the share of the traffic between two regions that is lost on the way, in the worse direction.
+func (t traffic) linkLoss(a, b *Health) float64 {
+	return min(1, max(t.lossOnTheWay(a, b), t.lossOnTheWay(b, a)))
+}
+
+// lossOnTheWay compares the calls from one region to another's participants with that region's own calls.
+func (t traffic) lossOnTheWay(from, to *Health) (loss float64) {
+	if from.isCutOffFrom(*to) {
+		return 1
+	}
+	// A region whose probes fail explains the failed calls to it, although an older release counts no calls of its own.
+	if len(to.Reports) == 0 || to.isStopping() || to.Failing > 0 && len(to.Reports[0].Parts) == 0 {
+		return 0
+	}
+	isExcused := t.overloaded[from.Name] || t.overloaded[to.Name]
+	for _, r := range t.routes(from.Name, to.Name) {
+		remote, local := t.calls[r], t.calls[route{to.Name, to.Name, r.participant}]
+		if remote.Late+remote.Failed > 1 { // No probe shares this route, so a single call would be all of it.
+			loss += t.weight(r.participant) * excess(badShare(remote, isExcused), badShare(local, false))
+		}
+	}
+	return loss
+}
