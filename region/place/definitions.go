@@ -108,8 +108,10 @@ func (p *Place) runRelay(ctx context.Context, r relay, active func() bool) {
 	}
 }
 
-func (p *Place) relays(part *registry.Participant) bool {
-	return part != nil && part.Can != nil && part.Can.Apply && isHTTP(part.Endpoints[p.cfg.Self])
+func (p *Place) relays(part *registry.Participant) bool { return relaysIn(part, p.cfg.Self) }
+
+func relaysIn(part *registry.Participant, region string) bool {
+	return part != nil && part.Can != nil && part.Can.Apply && isHTTP(part.Endpoints[region])
 }
 
 func (p *Place) peersOf(part *registry.Participant) []string {

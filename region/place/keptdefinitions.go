@@ -5,7 +5,9 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"net/http"
 	"slices"
 	"strings"
 
@@ -14,6 +16,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/region/arbiter"
 	"github.com/lockstep-tx/lockstep/region/protocol"
+	"github.com/lockstep-tx/lockstep/region/registry"
 )
 
 // This file keeps acknowledged definitions in the arbiter for a region that is out, and may be promoted without their origin.
@@ -48,21 +51,29 @@ func (p *Place) keepDefinitions(ctx context.Context, database string, page keptP
 	return err
 }
 
+// ErrDefinitionsNotTaken means that a participant has answered, but has not stored some kept definitions.
+var ErrDefinitionsNotTaken = errors.New("some definitions were not stored")
+
 // RestoreDefinitions gives this region's participants the kept definitions, in the order in which they were written. It may be repeated.
 func (p *Place) RestoreDefinitions(ctx context.Context) error {
-	rows, err := p.cfg.Arbiter.List(ctx, keptTable, "")
-	if err != nil {
-		return err
-	}
-	slices.SortFunc(rows, func(a, b arbiter.Row) int { return cmp.Compare(a.Rev, b.Rev) })
 	table := p.registry.Table()
 	if table == nil {
 		return errUnknown
 	}
+	return RestoreDefinitionsIn(ctx, p.cfg.Arbiter, p.cfg.HTTP, table, p.cfg.Self)
+}
+
+// RestoreDefinitionsIn is Place.RestoreDefinitions for any region.
+func RestoreDefinitionsIn(ctx context.Context, a *arbiter.Arbiter, client *http.Client, table *registry.Table, region string) error {
+	rows, err := a.List(ctx, keptTable, "")
+	if err != nil {
+		return err
+	}
+	slices.SortFunc(rows, func(a, b arbiter.Row) int { return cmp.Compare(a.Rev, b.Rev) })
 	for _, row := range rows {
 		database, _, _ := strings.Cut(row.Key, "/")
-		if part := table.Named(database); p.relays(part) {
-			if err := p.restorePage(ctx, part.Endpoints[p.cfg.Self], row.Value); err != nil {
+		if part := table.Named(database); relaysIn(part, region) {
+			if err := restorePage(ctx, protocol.Client{HTTP: client, Endpoint: part.Endpoints[region]}, row.Value); err != nil {
 				return fmt.Errorf("restore the account definitions of %s from the arbiter: %w", database, err)
 			}
 		}
@@ -71,7 +82,7 @@ func (p *Place) RestoreDefinitions(ctx context.Context) error {
 }
 
 // restorePage fails if an account was opened differently here. A change that a later one has replaced is no failure.
-func (p *Place) restorePage(ctx context.Context, endpoint string, stored []byte) error {
+func restorePage(ctx context.Context, participant protocol.Client, stored []byte) error {
 	var page keptPage
 	raw, err := record.Decrypt(keptTable, stored)
 	if err == nil {
@@ -90,14 +101,11 @@ func (p *Place) restorePage(ctx context.Context, endpoint string, stored []byte)
 	}
 	for route, definitions := range byRoute {
 		var answer confirmation
-		if raw, err = p.post(ctx, endpoint, route, keptPage{page.Version, definitions}); err == nil {
-			err = json.Unmarshal(raw, &answer)
-		}
-		if err != nil {
+		if err := participant.Post(ctx, route, keptPage{page.Version, definitions}, &answer); err != nil {
 			return err
 		}
 		if len(answer.Delivered) < len(definitions) || len(answer.Refused) > 0 {
-			return fmt.Errorf("refused: %q; failed: %q", answer.Refused, answer.Failed)
+			return fmt.Errorf("%w: refused: %q; failed: %q", ErrDefinitionsNotTaken, answer.Refused, answer.Failed)
 		}
 	}
 	return nil

@@ -59,6 +59,10 @@ func (s Recovery) Abandon(ctx context.Context, a Actor, req AbandonRequest) (*Ab
 		return out, fail(ConsentRequired, Action{}, "type the region's name to give up its unreplicated transactions; nothing was written").in("confirm_region")
 	}
 	if out.Slots > 0 {
+		// A promotion finds the slots whose journal must be cut by their recovery markers, which are removed below.
+		if err := s.uncover(ctx, a, req.From, giveUpChange); err != nil {
+			return out, err
+		}
 		out.Cases = s.replayAtSurvivors(ctx, a, req, out)
 	}
 	if err := ctx.Err(); err != nil {

@@ -40,7 +40,7 @@ func (s Membership) CatchUp(ctx context.Context, a Actor, region string, wait ti
 	if err := awaitReplicas(); err != nil { // A restored database refuses the account definitions until it is recovered.
 		return err
 	}
-	if err := s.refill(ctx, a, region, wait, progress); err != nil {
+	if err := s.refill(ctx, a, region, s.copyAccounts, wait, progress); err != nil {
 		return err
 	}
 	if err := awaitReplicas(); err != nil { // A new region's coordinators may not have known its endpoints before.
@@ -95,8 +95,11 @@ func (s Membership) republish(ctx context.Context, a Actor, region string, progr
 	}
 }
 
+// defineAccounts gives a region the account definitions that it lacks. others are the remaining members.
+type defineAccounts func(ctx context.Context, region string, others []string, progress func(string)) error
+
 // refill gives a region the accounts and the history of the others. It must have handed back its slots.
-func (s Membership) refill(ctx context.Context, a Actor, region string, wait time.Duration, progress func(string)) error {
+func (s Membership) refill(ctx context.Context, a Actor, region string, define defineAccounts, wait time.Duration, progress func(string)) error {
 	dep, owners, err := s.membership(ctx)
 	if err != nil {
 		return err
@@ -105,7 +108,12 @@ func (s Membership) refill(ctx context.Context, a Actor, region string, wait tim
 		return err
 	}
 	others := otherMembers(dep, region)
-	if err := s.audited(ctx, a, "region catch-up", region, func() error { return s.copyAccounts(ctx, region, others, owners, progress) }); err != nil {
+	if err := s.audited(ctx, a, "region catch-up", region, func() error {
+		if err := s.makeReplicas(ctx, region, owners); err != nil {
+			return err
+		}
+		return define(ctx, region, others, progress)
+	}); err != nil {
 		return err
 	}
 	if err := s.await(ctx, wait, progress, func(ctx context.Context) (string, error) { return s.awaitPeer(ctx, others, region, true), nil }); err != nil {
@@ -253,19 +261,30 @@ func requireHistoryKept(region string, status *adminclient.RegionStatus) error {
 		"4. Start them, and repeat this command. See docs/backup.md", region, text.Escape(status.NotKept), errHistoryExpired)
 }
 
+// makeReplicas does nothing in a region that has slots. Its coordinators do this too, but may not have finished.
+func (s Membership) makeReplicas(ctx context.Context, region string, owners *slot.Map) error {
+	all, err := s.databases(ctx)
+	if err != nil || ownedBy(owners, region) > 0 {
+		return err
+	}
+	for _, p := range all {
+		if p.Endpoints[region] == "" {
+			continue
+		}
+		if err := s.makeReplica(ctx, &p, region, owners); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // copyAccounts gives a region the definitions of all replicated accounts. The outbox delivers only new ones.
-func (s Membership) copyAccounts(ctx context.Context, region string, others []string, owners *slot.Map, progress func(string)) error {
+func (s Membership) copyAccounts(ctx context.Context, region string, others []string, progress func(string)) error {
 	all, err := s.databases(ctx)
 	if err != nil {
 		return err
 	}
 	for _, p := range all {
-		// The region's coordinators do this too, but may not have finished.
-		if p.Endpoints[region] != "" && ownedBy(owners, region) == 0 {
-			if err := s.makeReplica(ctx, &p, region, owners); err != nil {
-				return err
-			}
-		}
 		for _, source := range others {
 			if p.EffectivePlacement() != registry.Replicated || p.Endpoints[source] == "" {
 				continue

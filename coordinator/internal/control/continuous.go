@@ -54,7 +54,7 @@ func (s Monitor) lacksServer(ctx context.Context, region string) (bool, error) {
 	return part != "", err
 }
 
-func (s Monitor) failingPart(ctx context.Context, region string, isExcused func(health.Component) bool) (string, error) {
+func (s deployment) failingPart(ctx context.Context, region string, isExcused func(health.Component) bool) (string, error) {
 	var reports []survival.Report
 	for _, c := range s.Regions.Statuses(ctx, region) {
 		if c.Err == nil {

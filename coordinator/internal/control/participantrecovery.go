@@ -244,6 +244,9 @@ func (r *RecoveryRun) recoverParticipants(ctx context.Context) error {
 	if !slices.ContainsFunc(r.s.monitor.storeChecks(ctx, r.req.Region), needsRecovery) {
 		return nil
 	}
+	if err := r.mode.permitChange(ctx, "a participant's database is recovered"); err != nil {
+		return err
+	}
 	req := ParticipantRecovery{Region: r.req.Region, Reason: r.req.Reason, Wait: r.wait()}
 	err := r.s.registry.RecoverParticipant(ctx, r.actor, req, r.progress)
 	if CodeOf(err) == ConsentRequired { // That is not the consent of --disks-lost.

@@ -1,6 +1,7 @@
 package control
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -28,6 +29,7 @@ type deployment struct {
 	leftOut []string
 
 	passesBlocked bool
+	pollEvery     time.Duration
 }
 
 func (s deployment) within(ctx context.Context) (context.Context, context.CancelFunc) {
@@ -65,10 +67,15 @@ func (s deployment) await(ctx context.Context, wait time.Duration, progress func
 		case time.Since(since) > wait:
 			return fail(Incomplete, Action{Kind: ShowStatus}, "no progress for %v: %s; fix the cause and repeat the command", wait, state)
 		}
-		if err := delay.Sleep(ctx, time.Second); err != nil {
+		if err := s.pause(ctx); err != nil {
 			return err
 		}
 	}
+}
+
+// pause separates two checks of a condition.
+func (s deployment) pause(ctx context.Context) error {
+	return delay.Sleep(ctx, cmp.Or(s.pollEvery, time.Second))
 }
 
 func (s deployment) owners(ctx context.Context) (*slot.Map, error) {

@@ -11,7 +11,6 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/internal/text"
 	"github.com/lockstep-tx/lockstep/region/arbiter"
-	"github.com/lockstep-tx/lockstep/region/delay"
 )
 
 // RecoverRequest takes a failed region back to normal.
@@ -86,10 +85,26 @@ type RecoveryRun struct {
 	absent []string
 	// searchIncomplete means that the last search for lost transactions has skipped something.
 	searchIncomplete bool
-	// isUnattended means that a coordinator runs it after a complete failover.
-	isUnattended bool
-	// seedSource is that coordinator's region.
-	seedSource string
+	mode             recoveryMode
+}
+
+// recoveryMode is what an operator's recovery and an automatic rejoin do differently. Each builds its steps from RecoveryRun's methods.
+type recoveryMode interface {
+	steps() []recoveryStep
+	// permitChange precedes every change that replaces or removes the region's data. After nil, the region is not covered.
+	permitChange(ctx context.Context, change string) error
+	// permitGiveUp is permitChange for the records of a region whose stores are empty.
+	permitGiveUp(ctx context.Context, loss *Loss) error
+	// describeGiveUp returns the audit's text for that.
+	describeGiveUp(slots int) string
+	// unsettled lists the divergent transactions after the hand-back, and settleDivergences posts them.
+	unsettled(ctx context.Context) (*Divergences, error)
+	settleDivergences(ctx context.Context) error
+}
+
+type recoveryStep struct {
+	name string
+	run  func(context.Context) error
 }
 
 // StartRecovery validates and audits a recovery. Nothing else happens before Run.
@@ -124,6 +139,7 @@ func (s Recovery) StartRecovery(ctx context.Context, a Actor, req RecoverRequest
 		return nil, err
 	}
 	r := &RecoveryRun{s: s, req: req, actor: a, report: RecoveryReport{Region: req.Region, Who: s.nameOf(a), Status: "running"}}
+	r.mode = manualRecovery{r}
 	return r, r.save(ctx)
 }
 
@@ -158,19 +174,7 @@ func (r *RecoveryRun) Run(ctx context.Context, progress func(string)) error {
 }
 
 func (r *RecoveryRun) runSteps(ctx context.Context) error {
-	steps := []struct {
-		name string
-		run  func(context.Context) error
-	}{
-		{"check the region", r.awaitRegion},
-		{"recover its unreplicated transactions", r.seedingIfNeeded(r.settle)},
-		{"catch up", r.seedingIfNeeded(r.catchUp)},
-		{"check for transactions in doubt", r.checkDoubts},
-		{"replay lost transactions", r.replayLost},
-		{"compare the regions", r.compare},
-		{"fail back", r.failBack},
-		{"verify", r.verify},
-	}
+	steps := r.mode.steps()
 	r.report.Steps = len(steps)
 	for i, step := range steps {
 		r.report.Step = i + 1
@@ -186,14 +190,14 @@ func (r *RecoveryRun) runSteps(ctx context.Context) error {
 func (r *RecoveryRun) retry(ctx context.Context, limit time.Duration, check func() error) error {
 	for deadline, last := time.Now().Add(limit), ""; ; {
 		err := check()
-		if err == nil || needsOperator(err) || time.Now().After(deadline) {
+		if err == nil || needsOperator(err) || errors.As(err, new(*coveredError)) || time.Now().After(deadline) {
 			return err
 		}
 		if err.Error() != last {
 			last = err.Error()
 			r.progress("waiting: " + text.Shorten(last, 300))
 		}
-		if stopped := delay.Sleep(ctx, time.Second); stopped != nil {
+		if stopped := r.s.pause(ctx); stopped != nil {
 			return errors.Join(err, stopped)
 		}
 	}

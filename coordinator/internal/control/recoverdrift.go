@@ -17,8 +17,7 @@ import (
 const compareRounds = 4
 
 // compare passes after a complete scan that leaves no finding. It repairs only the findings that repairable selects, and accepts nothing.
-func (r *RecoveryRun) compare(ctx context.Context) error {
-	req := DefaultScanRequest()
+func (r *RecoveryRun) compare(ctx context.Context, req ScanRequest) error {
 	req.ExcludeParticipant, req.fitRetention = r.req.ExcludeParticipant, true
 	for round := 1; ; round++ {
 		scan, err := r.s.drift.Scan(ctx, r.actor, req)
@@ -57,7 +56,9 @@ func (r *RecoveryRun) compare(ctx context.Context) error {
 		if round == compareRounds || len(scan.Unread) > 0 {
 			return verdict
 		}
-		if err := r.removeSuperseded(ctx, unresolved); err != nil {
+		if err := r.removeSuperseded(ctx, unresolved); errors.As(err, new(*coveredError)) {
+			return err
+		} else if err != nil {
 			r.progress("not all superseded postings were removed" + because(err))
 		}
 		if err := r.repair(ctx, unresolved); err != nil {
@@ -97,6 +98,9 @@ func (r *RecoveryRun) removeSuperseded(ctx context.Context, unresolved []reconci
 	for _, f := range removable {
 		outcome, failure := r.s.outcomeAtOwner(ctx, &Divergent{Gid: f.Gid, Slot: f.Slot, Owner: owners[f.Slot].Region})
 		if failure == nil && outcome == "commit" && isLostCommit[f.Gid] {
+			if err := r.mode.permitChange(ctx, "a superseded posting is removed"); err != nil {
+				return err
+			}
 			r.progress(fmt.Sprintf("removing branch %s of %s from the replica, because its client has committed another request under that gid", f.Branch, f.Gid))
 			_, failure = r.s.drift.Decide(ctx, r.actor, DecideRequest{ID: f.ID, Decision: "cancel", Reason: r.req.Reason})
 		}
@@ -160,6 +164,11 @@ func (r *RecoveryRun) repair(ctx context.Context, unresolved []reconcile.Finding
 	findings := repairable(unresolved, r.req.Region)
 	if len(findings) == 0 {
 		return nil
+	}
+	if i := slices.IndexFunc(findings, func(f reconcile.Finding) bool { return f.Region == r.req.Region && rewritesData(&f) }); i >= 0 {
+		if err := r.mode.permitChange(ctx, describeRepair(&findings[i])); err != nil {
+			return err
+		}
 	}
 	for _, line := range describeRepairs(findings, r.req.Region) {
 		r.progress(line)

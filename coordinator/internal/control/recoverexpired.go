@@ -13,15 +13,12 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/internal/text"
 )
 
-// This file has the steps of an unattended recovery for history that the other regions no longer keep.
+// This file has the steps of an automatic rejoin for history that the other regions no longer keep.
 
 var errHistoryExpired = errors.New("no other region keeps any more (--keep-finished)")
 
-// seedingIfNeeded lets a step of an unattended recovery continue past expired history.
-func (r *RecoveryRun) seedingIfNeeded(step func(context.Context) error) func(context.Context) error {
-	if !r.isUnattended {
-		return step
-	}
+// seedingIfNeeded lets a step continue past expired history.
+func (r automaticRejoin) seedingIfNeeded(step func(context.Context) error) func(context.Context) error {
 	return func(ctx context.Context) error {
 		if err := r.awaitSeed(ctx, false); err != nil { // The rows of an interrupted seed can hide the gap.
 			return err
@@ -29,7 +26,10 @@ func (r *RecoveryRun) seedingIfNeeded(step func(context.Context) error) func(con
 		if err := step(ctx); !errors.Is(err, errHistoryExpired) {
 			return err
 		}
-		if err := r.s.audited(ctx, r.actor, "seed", r.req.Region+" from "+r.seedSource, func() error { return r.awaitSeed(ctx, true) }); err != nil {
+		if err := r.permitChange(ctx, "it is seeded"); err != nil {
+			return err
+		}
+		if err := r.s.audited(ctx, r.actor, "seed", r.req.Region+" from "+r.source, func() error { return r.awaitSeed(ctx, true) }); err != nil {
 			return err
 		}
 		return step(ctx)
@@ -37,7 +37,7 @@ func (r *RecoveryRun) seedingIfNeeded(step func(context.Context) error) func(con
 }
 
 // awaitSeed returns nil once the region has no unfinished seed. With isNeeded, it starts one.
-func (r *RecoveryRun) awaitSeed(ctx context.Context, isNeeded bool) error {
+func (r automaticRejoin) awaitSeed(ctx context.Context, isNeeded bool) error {
 	hasRun := false
 	return r.s.await(ctx, r.wait(), r.progress, func(ctx context.Context) (string, error) {
 		state, err := r.askSeed(ctx, isNeeded && !hasRun)
@@ -61,8 +61,8 @@ func (r *RecoveryRun) awaitSeed(ctx context.Context, isNeeded bool) error {
 }
 
 // askSeed asks every coordinator, so that one that no longer leads ends its seed.
-func (r *RecoveryRun) askSeed(ctx context.Context, isNeeded bool) (leader seed.Progress, failures error) {
-	query := url.Values{"source": {r.seedSource}, "needed": {strconv.FormatBool(isNeeded)}}
+func (r automaticRejoin) askSeed(ctx context.Context, isNeeded bool) (leader seed.Progress, failures error) {
+	query := url.Values{"source": {r.source}, "needed": {strconv.FormatBool(isNeeded)}}
 	for _, base := range r.s.Regions.Addresses(r.req.Region) {
 		var state seed.Progress
 		failures = errors.Join(failures, r.s.Regions.CallAt(ctx, base, http.MethodPost, seed.Path+"?"+query.Encode(), &state))
@@ -78,10 +78,13 @@ func (r *RecoveryRun) askSeed(ctx context.Context, isNeeded bool) (leader seed.P
 
 // closeExpired removes from a list the commits that their owner has forgotten. A settlement would post them again.
 // It must follow the hand-back, which stops at a commit that the arbiter proves to be lost.
-func (r *RecoveryRun) closeExpired(ctx context.Context, all *Divergences) error {
+func (r automaticRejoin) closeExpired(ctx context.Context, all *Divergences) error {
 	isExpired := func(d *Divergent) bool { return d.Ours == "unknown" && d.Waits == "" && d.Origin == r.req.Region }
-	if !r.isUnattended || !slices.ContainsFunc(all.Transactions, isExpired) || !r.consentsToLoss(ctx) {
+	if !slices.ContainsFunc(all.Transactions, isExpired) {
 		return nil
+	}
+	if err := r.permitChange(ctx, "its expired commits are closed"); err != nil {
+		return err
 	}
 	for _, d := range all.Transactions {
 		if !isExpired(d) {

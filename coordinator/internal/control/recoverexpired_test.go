@@ -32,7 +32,7 @@ func TestARecoveryDoesNotWaitForASeedThatHasVanished(t *testing.T) {
 		}
 	}}
 	run.req.Region = "west"
-	if err := run.awaitSeed(t.Context(), true); CodeOf(err) != Incomplete {
+	if err := (automaticRejoin{RecoveryRun: run}).awaitSeed(t.Context(), true); CodeOf(err) != Incomplete {
 		t.Errorf("got %v, want an error that repeats the recovery", err)
 	}
 }

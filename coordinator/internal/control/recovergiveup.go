@@ -58,14 +58,8 @@ func (r *RecoveryRun) giveUp(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if !r.consentsToLoss(ctx) {
-		r.showLoss(planned.Loss)
-		return fail(ConsentRequired, Action{}, "%s has started without its transaction records; start it on its own disks, or confirm that they are lost; nothing was given up", r.req.Region)
-	}
-	if !r.isUnattended {
-		if err := r.s.recordLoss(ctx, r.actor, r.req.Region, planned.Loss); err != nil {
-			return err
-		}
+	if err := r.mode.permitGiveUp(ctx, planned.Loss); err != nil {
+		return err
 	}
 	r.givenUp = planned.changes
 	if err := r.sendGiveUp(ctx); adminclient.HasStatus(err, http.StatusNotFound) {
@@ -126,12 +120,8 @@ func (r *RecoveryRun) removeMarkers(ctx context.Context) error {
 			return fail(Conflict, Action{Kind: Repeat}, "slot %d was failed over during the recovery; the at-risk policy still applies; repeat the recovery", change.Slot)
 		}
 	}
-	description := fmt.Sprintf("%s: the unreplicated transactions of %d slots of %s are declared lost", r.req.Reason, len(now.changes), r.req.Region)
-	if r.isUnattended {
-		description = fmt.Sprintf("%s: %d slots of %s are rebuilt from the current regions, which have every commit", r.req.Reason, len(now.changes), r.req.Region)
-	}
 	r.givenUp = nil
-	return r.s.audited(ctx, r.actor, "settle", description, func() error {
+	return r.s.audited(ctx, r.actor, "settle", r.req.Reason+": "+r.mode.describeGiveUp(len(now.changes)), func() error {
 		ctx, cancel := r.s.within(ctx)
 		defer cancel()
 		return r.s.changeOwners(ctx, now.changes)

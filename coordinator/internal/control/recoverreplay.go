@@ -33,9 +33,6 @@ type lostTransaction struct {
 // replayLost replays what participants have logged, ends the at-risk policy, and then stops for the rest: their clients' repeats
 // need the policy's end. It runs before any repair, which could otherwise copy half of a payment to the replicas.
 func (r *RecoveryRun) replayLost(ctx context.Context) error {
-	if r.isUnattended && r.keepsPolicy() { // Nothing was lost.
-		return r.liftPolicy(ctx, nil)
-	}
 	if r.report.Loss == "" && !r.req.DisksLost { // Forked stores are not empty, so no loss was declared for them.
 		return nil
 	}

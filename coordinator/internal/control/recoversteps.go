@@ -110,7 +110,7 @@ func (r *RecoveryRun) settle(ctx context.Context) error {
 		case err != nil:
 			return err
 		case diverged:
-			err = r.settleDivergences(ctx)
+			err = r.mode.settleDivergences(ctx)
 		case empty:
 			err = r.giveUp(ctx)
 		default:
@@ -128,14 +128,11 @@ func (r *RecoveryRun) settle(ctx context.Context) error {
 // settleRecorded settles the commits that are only in a divergence record. No hand-back reports those of a survivor's fork,
 // or those whose slot a second failover has returned to their region. The latter may have their policy from this region's failover.
 func (r *RecoveryRun) settleRecorded(ctx context.Context) error {
-	all, err := r.s.divergentOutcomes(ctx)
-	if err == nil {
-		err = r.closeExpired(ctx, all)
-	}
+	all, err := r.mode.unsettled(ctx)
 	if err != nil || !slices.ContainsFunc(all.Transactions, func(d *Divergent) bool { return d.Origin == r.req.Region || d.Origin == d.Owner }) {
 		return err
 	}
-	return r.settleDivergences(ctx)
+	return r.mode.settleDivergences(ctx)
 }
 
 // awaitHandBack waits until the region has handed back all failed-over slots, or reports why it cannot.
@@ -170,12 +167,7 @@ func (r *RecoveryRun) awaitHandBack(ctx context.Context) (empty, diverged bool, 
 	return empty, diverged, err
 }
 
-func (r *RecoveryRun) settleDivergences(ctx context.Context) error {
-	if r.isUnattended {
-		if err := r.requireNoLostCommit(ctx); err != nil {
-			return err
-		}
-	}
+func (r *RecoveryRun) postDivergences(ctx context.Context) error {
 	result, err := r.s.Settle(ctx, r.actor, SettleRequest{Reason: r.req.Reason, WaitMillis: r.req.WaitMillis, keepsPolicy: r.keepsPolicy()})
 	if result == nil {
 		return err
@@ -199,7 +191,7 @@ func (r *RecoveryRun) showLoss(loss *Loss) {
 	}
 }
 
-func (r *RecoveryRun) catchUp(ctx context.Context) error {
+func (r *RecoveryRun) catchUp(ctx context.Context, define defineAccounts) error {
 	loss, err := r.s.declaredLoss(ctx, r.req.Region)
 	if err != nil {
 		return err
@@ -208,7 +200,7 @@ func (r *RecoveryRun) catchUp(ctx context.Context) error {
 	if err := r.unstopSealed(ctx); err != nil {
 		return err
 	}
-	if err := r.s.members.refill(ctx, r.actor, r.req.Region, r.wait(), r.progress); err != nil || r.keepsPolicy() {
+	if err := r.s.members.refill(ctx, r.actor, r.req.Region, define, r.wait(), r.progress); err != nil || r.keepsPolicy() {
 		return err
 	}
 	return r.awaitRecovered(ctx)

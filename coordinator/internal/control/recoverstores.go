@@ -61,9 +61,12 @@ func (r *RecoveryRun) replaceStores(ctx context.Context) error {
 		if err != nil || len(refused) == 0 {
 			return "", err
 		}
-		if !r.consentsToLoss(ctx) {
+		if !r.req.DisksLost {
 			return "", fail(ConsentRequired, Action{}, "the coordinator of %s at %s serves nothing, because %s; start it on the region's own stores, or confirm that they are lost; nothing was given up",
 				r.req.Region, text.Escape(refused[0].Address), text.Escape(refused[0].Cause))
+		}
+		if err := r.mode.permitChange(ctx, "its refused stores are reset"); err != nil {
+			return "", err
 		}
 		if err := r.failOverRefused(ctx, refused); err != nil {
 			return "", err

@@ -115,6 +115,9 @@ func (s Drift) repairGroup(ctx context.Context, a Actor, r *reconcile.Reconciler
 		return nil, nil, ctx.Err()
 	}
 	first := &group[0]
+	if err := s.uncoverForRepair(ctx, a, first); err != nil {
+		return nil, err, nil
+	}
 	subject, how := fmt.Sprintf("%s %s in %s: ", first.Class, first.ID, first.Region), text.Shorten(first.Repair, 300)
 	if len(group) > 1 {
 		var names []string
@@ -195,7 +198,7 @@ func (s Drift) Decide(ctx context.Context, a Actor, req DecideRequest) (*Decided
 	decision := reconcile.Decision{What: req.Decision, Reason: req.Reason, Who: s.nameOf(a), At: time.Now().UnixMilli()}
 	out := &Decided{Description: fmt.Sprintf("%s %s in %s: %s: %s: %s", f.Class, f.ID, f.Region, req.Decision, req.Reason, text.Shorten(f.Text, 200))}
 	decide := func() error {
-		err := r.Decide(ctx, s.Arbiter, f, decision)
+		err := s.decideOne(ctx, a, r, f, decision)
 		if out.Tried = 1; err == nil {
 			out.Done = 1
 		}
@@ -204,7 +207,7 @@ func (s Drift) Decide(ctx context.Context, a Actor, req DecideRequest) (*Decided
 	if req.Alike {
 		list := append([]*reconcile.Finding{f}, f.Alike(all, req.Decision)...)
 		out.Description, next = fmt.Sprintf("%s at %s in %s: %d findings from %s on: %s: %s", f.Class, f.Participant, f.Region, len(list), f.ID, req.Decision, req.Reason), Action{Kind: ListFindings}
-		decide = func() error { return s.decideAlike(ctx, r, list, decision, out) }
+		decide = func() error { return s.decideAlike(ctx, a, r, list, decision, out) }
 	}
 	if !req.DryRun {
 		err = s.audited(ctx, a, "drift decide", out.Description, decide)
@@ -215,8 +218,17 @@ func (s Drift) Decide(ctx context.Context, a Actor, req DecideRequest) (*Decided
 	return out, nil
 }
 
+func (s Drift) decideOne(ctx context.Context, a Actor, r *reconcile.Reconciler, f *reconcile.Finding, d reconcile.Decision) error {
+	if changesData := d.What != reconcile.Accept && f.Allows(d.What) == nil; changesData {
+		if err := s.uncoverForRepair(ctx, a, f); err != nil {
+			return err
+		}
+	}
+	return r.Decide(ctx, s.Arbiter, f, d)
+}
+
 // decideAlike continues after a failure. The findings that fail stay quarantined.
-func (s Drift) decideAlike(ctx context.Context, r *reconcile.Reconciler, list []*reconcile.Finding, d reconcile.Decision, out *Decided) (failed error) {
+func (s Drift) decideAlike(ctx context.Context, a Actor, r *reconcile.Reconciler, list []*reconcile.Finding, d reconcile.Decision, out *Decided) (failed error) {
 	first, tried := list[0], map[string]bool{}
 	for len(list) > 0 {
 		for _, f := range list {
@@ -225,7 +237,7 @@ func (s Drift) decideAlike(ctx context.Context, r *reconcile.Reconciler, list []
 			}
 			tried[f.ID] = true
 			out.Tried++
-			if err := r.Decide(ctx, s.Arbiter, f, d); err != nil {
+			if err := s.decideOne(ctx, a, r, f, d); err != nil {
 				failed = errors.Join(failed, fmt.Errorf("%s: %w", f.ID, err))
 			} else {
 				out.Done++

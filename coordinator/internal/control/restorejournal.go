@@ -30,6 +30,9 @@ func (r *RecoveryRun) restoreJournal(ctx context.Context) error {
 	if err != nil || len(loss.Slots) == 0 {
 		return err
 	}
+	if err := r.mode.permitChange(ctx, "its journal is restored"); err != nil {
+		return err
+	}
 	r.progress(fmt.Sprintf("the journal of %s has lost rows in %d slots; restoring them from the other regions", r.req.Region, len(loss.Slots)))
 	progressed := time.Now()
 	err = r.s.await(ctx, r.wait(), r.progress, func(context.Context) (string, error) { // A scan outlasts await's context.
@@ -153,7 +156,7 @@ func (r *RecoveryRun) restoreRecords(ctx context.Context, sinceMillis int64) (mi
 
 // giveUpLostEvents ends the chains that cannot continue. The later steps settle what follows each gap, and replay what was in it.
 func (r *RecoveryRun) giveUpLostEvents(ctx context.Context, slots []int) error {
-	if !r.consentsToLoss(ctx) {
+	if !r.req.DisksLost {
 		return fail(ConsentRequired, Action{}, "the journal of %s has lost transactions of slots %s that no other region has; restore a newer copy of it, or confirm that they are lost; nothing was given up",
 			r.req.Region, SlotList(slots))
 	}

@@ -43,6 +43,8 @@ type Service struct {
 	leftOut []string
 	// passesBlocked means that the accounts that a handover has blocked fail no check; see blockedaccounts.go.
 	passesBlocked bool
+	// pollEvery, unless 0, replaces the second between two checks of a condition.
+	pollEvery time.Duration
 }
 
 // Actor is the caller of a method.
@@ -60,7 +62,7 @@ type Actor struct {
 }
 
 func (s *Service) deployment() deployment {
-	return deployment{s.File, s.Arbiter, s.Regions, s.Timeout, s.leftOut, s.passesBlocked}
+	return deployment{s.File, s.Arbiter, s.Regions, s.Timeout, s.leftOut, s.passesBlocked, s.pollEvery}
 }
 
 // without returns a service that neither asks some regions nor waits for them. They must have no commit that the others lack.

@@ -36,7 +36,7 @@ type Unattended struct {
 func (s *Service) Unattended(member string, prepare func(context.Context, survival.Kind, *slot.Map) error, log *slog.Logger) Unattended {
 	without := func(regions []string) Recovery {
 		view := s.without(regions)
-		view.passesBlocked = true
+		view.passesBlocked, view.pollEvery = true, rejoinPoll
 		return view.Recovery()
 	}
 	return Unattended{s.Recovery(), s.Region, Actor{Name: "coordinator " + member, Role: auth.RoleAdmin}, log, without, prepare}
@@ -55,7 +55,11 @@ func (u Unattended) Moving(ctx context.Context) ([]string, error) {
 
 // Perform does an action's work, and then writes its roster. owners and roster are those from which it was decided.
 func (u Unattended) Perform(ctx context.Context, action survival.Action, owners *slot.Map, roster arbiter.In) (err error) {
-	if err := u.work(ctx, action, owners, roster); err != nil || action.Then == nil {
+	err = u.work(ctx, action, owners, roster)
+	if covered, ok := errors.AsType[*coveredError](err); ok {
+		return u.repeatUncovered(ctx, action, owners, roster, covered.change)
+	}
+	if err != nil || action.Then == nil {
 		return err
 	}
 	if roster.Value, err = json.Marshal(action.Then); err != nil {

@@ -5,12 +5,18 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
+	"github.com/lockstep-tx/lockstep/region/arbiter"
+	"github.com/lockstep-tx/lockstep/region/slot"
 	"github.com/lockstep-tx/lockstep/region/survival"
 )
 
 // This file brings a region back without an operator.
+
+// rejoinPoll is short, because the deployment is unprotected during each wait of a rejoin.
+const rejoinPoll = 250 * time.Millisecond
 
 // rejoin asks only the current regions, which have everything. Any other may be dead, or have events past its seals.
 func (u Unattended) rejoin(ctx context.Context, action survival.Action) error {
@@ -19,18 +25,23 @@ func (u Unattended) rejoin(ctx context.Context, action survival.Action) error {
 		return err
 	}
 	u.s = u.without(slices.DeleteFunc(roster.NotCurrent(u.s.File.Names()), func(name string) bool { return name == action.Region }))
+	member := roster.Regions[action.Region] // If it has changed since the action was decided, the action's write fails.
 	switch action.Kind {
 	case survival.Admit:
-		return u.catchUp(ctx, action.Region)
+		return u.catchUpBy(ctx, u.s.members.definitionsFor(member), action.Region)
 	case survival.FailBack:
 		return u.failBack(ctx, action)
 	}
-	return u.recoverRegion(ctx, action)
+	return u.recoverRegion(ctx, action, member)
 }
 
-// catchUp waits until some regions have every account definition, and every event that any journal has now.
-// The goal comes from those journals. What a region has heard of them may be older than the decisions that were trimmed without it.
 func (u Unattended) catchUp(ctx context.Context, regions ...string) error {
+	return u.catchUpBy(ctx, u.s.members.copyAccounts, regions...)
+}
+
+// catchUpBy waits until some regions have every account definition, and every event that any journal has now.
+// The goal comes from those journals. What a region has heard of them may be older than the decisions that were trimmed without it.
+func (u Unattended) catchUpBy(ctx context.Context, define defineAccounts, regions ...string) error {
 	if err := u.makeDefinitionsStrict(ctx, regions...); err != nil {
 		return err
 	}
@@ -48,7 +59,7 @@ func (u Unattended) catchUp(ctx context.Context, regions ...string) error {
 	}
 	wait := millis(DefaultRecovery().WaitMillis)
 	for _, region := range regions {
-		err := u.s.members.refill(ctx, u.actor, region, wait, u.progress)
+		err := u.s.members.refill(ctx, u.actor, region, define, wait, u.progress)
 		if err == nil {
 			err = u.s.await(ctx, wait, u.progress, func(ctx context.Context) (string, error) { return u.lag(ctx, region, goal) })
 		}
@@ -82,51 +93,31 @@ func (u Unattended) lag(ctx context.Context, region string, goal map[[2]int]uint
 func unattendedRecovery(action survival.Action) RecoverRequest {
 	req := DefaultRecovery()
 	req.Region, req.Reason = action.Region, unattendedReason+": "+action.Why
+	req.Move = automaticMove()
 	return req
 }
 
-// recoverRegion needs no consent for empty or outdated stores, because they had no commit that the survivor lacks.
-func (u Unattended) recoverRegion(ctx context.Context, action survival.Action) error {
+func (u Unattended) recoverRegion(ctx context.Context, action survival.Action, member survival.Member) error {
 	req := unattendedRecovery(action)
 	req.NoFailback = true
 	run, err := u.s.StartRecovery(ctx, u.actor, req)
 	if err != nil {
 		return err
 	}
-	run.isUnattended = true
-	run.seedSource = u.self
+	run.req.DisksLost = true // The proof in automaticRejoin.permitChange replaces an operator's consent.
+	run.mode = automaticRejoin{run, u.self, member}
 	return run.Run(ctx, u.progress)
 }
 
-// consentsToLoss reports whether the region's own records may be given up. An unattended recovery proves again that it loses nothing.
-func (r *RecoveryRun) consentsToLoss(ctx context.Context) bool {
-	if !r.isUnattended {
-		return r.req.DisksLost
+// repeatUncovered ends the cover of an action's region, and does the work again. It does not write action.Then, which has the cover.
+func (u Unattended) repeatUncovered(ctx context.Context, action survival.Action, owners *slot.Map, roster arbiter.In, change string) error {
+	if err := u.prepare(ctx, survival.TakeOver, owners); err != nil {
+		return fmt.Errorf("%s stays covered, because the journal of %s may be outdated: %w", action.Region, u.self, err)
 	}
-	_, owners, err := r.s.membership(ctx)
-	var roster survival.Roster
-	if err == nil {
-		roster, _, err = r.s.Arbiter.Roster(ctx)
-	}
-	if err != nil {
-		r.progress("could not check that the failover was complete" + because(err))
-		return false
-	}
-	return roster.IsOut(r.req.Region) && !roster.Regions[r.req.Region].Covered && survival.AllStrict(owners) && len(allSlots.ownedBy(owners, r.req.Region)) == 0
-}
-
-// requireNoLostCommit stops an unattended recovery that finds what a complete failover cannot leave.
-func (r *RecoveryRun) requireNoLostCommit(ctx context.Context) error {
-	all, err := r.s.divergentOutcomes(ctx)
-	if err != nil {
+	if err := u.s.uncoverAt(ctx, u.actor, action.Region, change, roster.Rev); err != nil {
 		return err
 	}
-	for _, d := range all.Transactions {
-		if d.Theirs == "commit" && d.Ours != "commit" {
-			return fail(Conflict, Action{Kind: ListDivergence}, "%s has committed %s, which is %s in %s, although the failover should have lost nothing; nothing was posted", d.Origin, d.Gid, d.Ours, d.Owner)
-		}
-	}
-	return nil
+	return u.work(ctx, action, owners, roster)
 }
 
 func (u Unattended) failBack(ctx context.Context, action survival.Action) error {

@@ -59,6 +59,16 @@ func loadBindings(ctx context.Context, a *arbiter.Arbiter) (map[Site]Binding, er
 }
 
 // store writes a binding that is unchanged since it was read, and then reads all of them again.
+// CheckedSites returns the databases whose replacement or rollback a coordinator would notice.
+func CheckedSites(ctx context.Context, a *arbiter.Arbiter) (map[Site]bool, error) {
+	bindings, err := loadBindings(ctx, a)
+	checked := map[Site]bool{}
+	for site, binding := range bindings {
+		checked[site] = binding.Generation > 0
+	}
+	return checked, err
+}
+
 func (w *Witness) store(ctx context.Context, site Site, b Binding) error {
 	value, err := json.Marshal(b)
 	if err != nil {

@@ -1,0 +1,85 @@
+package control
+
+import (
+	"encoding/json"
+	"errors"
+	"net/http"
+	"net/http/httptest"
+	"testing"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/health"
+	"github.com/lockstep-tx/lockstep/region/arbiter"
+	"github.com/lockstep-tx/lockstep/region/arbiter/arbitertest"
+	"github.com/lockstep-tx/lockstep/region/reconcile"
+	"github.com/lockstep-tx/lockstep/region/survival"
+	"github.com/lockstep-tx/lockstep/region/topology"
+)
+
+// coveredEast returns a deployment in which east is covered, and the current region west reports some failing stores.
+func coveredEast(t *testing.T, failing map[string]string) (_ editor, revision int64) {
+	t.Helper()
+	west := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		var answer any = adminclient.RegionStatus{Failing: failing}
+		if r.URL.Path == health.Path {
+			answer = []health.Component{}
+		}
+		if err := json.NewEncoder(w).Encode(answer); err != nil {
+			t.Error(err)
+		}
+	}))
+	t.Cleanup(west.Close)
+	file := &topology.File{Regions: map[string]topology.Region{"west": {Admin: []string{west.URL}}}}
+	s := &Service{File: file, Regions: adminclient.New(file, nil, "", 0), Timeout: time.Minute}
+	s.Arbiter, _ = arbitertest.Start(t)
+	value, err := json.Marshal(survival.Roster{Phase: survival.On, Regions: map[string]survival.Member{"east": {Covered: true}, "west": {State: survival.Current}}})
+	if err == nil {
+		revision, err = s.Arbiter.Put(t.Context(), survival.Table, arbiter.Row{Key: survival.RosterKey, Value: value})
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return s.editor(), revision
+}
+
+func requireCover(t *testing.T, s editor, want bool) {
+	t.Helper()
+	if roster, _, err := s.Arbiter.Roster(t.Context()); err != nil || roster.Regions["east"].Covered != want {
+		t.Fatalf("the roster is %+v, %v; want east covered: %t", roster, err, want)
+	}
+}
+
+func TestARepairEndsACoverOnlyIfItRewritesThatRegionFromASoundOne(t *testing.T) {
+	t.Parallel()
+	altered := reconcile.Finding{Class: reconcile.AmountAltered, Region: "east"}
+	for name, c := range map[string]struct {
+		finding            reconcile.Finding
+		failing            map[string]string
+		isRefused, isEnded bool
+	}{
+		"an account":           {finding: altered, isEnded: true},
+		"a removed posting":    {finding: reconcile.Finding{Class: reconcile.Unreplicated, Region: "west", Evidence: []byte(`{"region":"east"}`)}, isEnded: true},
+		"an unpublished event": {finding: reconcile.Finding{Class: reconcile.Unpublished, Region: "east"}},
+		"another region":       {finding: reconcile.Finding{Class: reconcile.AmountAltered, Region: "west"}},
+		"a failing source":     {finding: altered, failing: map[string]string{"journal": "it has lost rows"}, isRefused: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s, _ := coveredEast(t, c.failing)
+			if err := s.uncoverForRepair(t.Context(), Actor{Name: "ann", Direct: true}, &c.finding); (err != nil) != c.isRefused {
+				t.Errorf("got %v, want a refusal: %t", err, c.isRefused)
+			}
+			requireCover(t, s, !c.isEnded)
+		})
+	}
+}
+
+func TestACoverDoesNotEndForAnActionFromAnOlderRoster(t *testing.T) {
+	t.Parallel()
+	s, revision := coveredEast(t, nil)
+	err := s.uncoverAt(t.Context(), Actor{Name: "ann", Direct: true}, "east", "it is seeded", revision-1)
+	if refusal, ok := errors.AsType[*Error](err); !ok || refusal.Code != Conflict {
+		t.Errorf("got %v, want a conflict", err)
+	}
+	requireCover(t, s, true)
+}
