@@ -60,6 +60,7 @@ type Config struct {
 	Durability       string   `help:"Default durability of decisions: regional, or global (survives the loss of the region; requires --regions-file)." default:"regional" group:"Regions"`
 
 	Survive          string        `help:"With the value region, every decision is global, and the coordinators fail a region over and back by themselves. Set it on all of them. See docs/survive-region.md." placeholder:"region" group:"Regions"`
+	DrainOnStop      time.Duration `help:"With --survive region: on SIGTERM, the last coordinator of a region first hands its slots to another region, for at most this long. They return after the restart." default:"0s" group:"Regions"`
 	FailbackAfter    time.Duration `help:"With --survive region: how long a region that has rejoined must be healthy before it gets its slots back." default:"60s" group:"Regions"`
 	ArbiterBudgetMib int64         `help:"With --survive region: the arbiter keeps the decisions that a failed region lacks until it uses so many MiB, or half of its quota. 0 means until it is full." default:"512" group:"Regions"`
 

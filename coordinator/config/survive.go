@@ -16,6 +16,11 @@ func (c *Config) checkSurvival(bad func(key, format string, args ...any)) {
 	if c.FailbackAfter < 0 {
 		bad("failback-after", "it must not be negative")
 	}
+	if c.DrainOnStop < 0 {
+		bad("drain-on-stop", "it must not be negative")
+	} else if c.DrainOnStop > 0 && !c.SurvivesRegion() {
+		bad("drain-on-stop", "it requires --survive region")
+	}
 	if c.ArbiterBudgetMib < 0 || c.ArbiterBudgetMib > 1<<20 {
 		bad("arbiter-budget-mib", "it must be 0 to %d", 1<<20)
 	}

@@ -92,6 +92,7 @@ func (s survivor) exceedBudget() {
 
 func (s survivor) requireNotPromoted(region string) {
 	var firstBeat uint64
+	var firstSeen time.Time
 	s.await(region+" has watched the other's silence for twice the limit", func(r survival.Roster, owners *slot.Map) bool {
 		if active := activeSlots(owners); active[region] > 0 || !r.IsOut(region) {
 			s.t.Fatalf("the outdated region is promoted: %+v, %v", r, active)
@@ -101,7 +102,7 @@ func (s survivor) requireNotPromoted(region string) {
 		if err != nil || i < 0 {
 			return false
 		}
-		firstBeat = cmp.Or(firstBeat, reports[i].Beat)
-		return reports[i].Beat > firstBeat+uint64(2*survival.SilentFor.Seconds())
+		firstBeat, firstSeen = cmp.Or(firstBeat, reports[i].Beat), cmp.Or(firstSeen, time.Now())
+		return reports[i].Beat > firstBeat+uint64(2*survival.SilentFor.Seconds()) && time.Since(firstSeen) > 2*survival.SilentFor
 	})
 }

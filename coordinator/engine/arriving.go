@@ -359,7 +359,7 @@ func (r *Runner) adoptions(ctx context.Context) {
 					adopted = append(adopted, m.Slot)
 				}
 			}
-			r.wakeCalls(adopted)
+			r.WakeCalls(adopted)
 			if err == nil {
 				r.cfg.Log.Info("accounts adopted", "slots", len(part), "first", part[0].Slot)
 			} else if ctx.Err() == nil {

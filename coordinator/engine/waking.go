@@ -76,7 +76,7 @@ func (r *Runner) followHomes(ctx context.Context) {
 	for {
 		changed := r.regions.Changed()
 		if owners := r.regions.Owners(); owners != nil {
-			r.wakeCalls(newHomes(&served, owners))
+			r.WakeCalls(newHomes(&served, owners))
 		}
 		select {
 		case <-changed:
@@ -86,7 +86,8 @@ func (r *Runner) followHomes(ctx context.Context) {
 	}
 }
 
-func (r *Runner) wakeCalls(slots []int) {
+// WakeCalls retries the failed calls to the accounts of some slots, without waiting for their backoff.
+func (r *Runner) WakeCalls(slots []int) {
 	if len(slots) > 0 {
 		r.inbox.put(do(func(c *Core, at int64) { c.WakeCalls(at, slots) }))
 	}

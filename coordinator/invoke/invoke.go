@@ -66,6 +66,8 @@ type Config struct {
 	SingleRegion bool
 	// Around runs each call, or each batch by its first member, and must call f; nil calls it. It labels profiles.
 	Around func(c *engine.Call, f func())
+	// Watch, unless nil, sees each call that has its address, before it waits or is sent. The function that it may return gets the result.
+	Watch func(c *engine.Call) func(engine.CallResult)
 	// Log gets Debug for each call; nil discards.
 	Log *slog.Logger
 }
@@ -213,6 +215,7 @@ func (v *Invoker) Start(c *engine.Call, done func(engine.CallResult)) {
 		done(engine.CallResult{Call: c, Outcome: txn.Deferred, StartedAt: time.Now()})
 		return
 	}
+	done = v.watched(c, done)
 	d := v.destination(destinationOf(c))
 	d.mu.Lock()
 	now := time.Now()
@@ -243,6 +246,20 @@ func (v *Invoker) Start(c *engine.Call, done func(engine.CallResult)) {
 	}
 	d.mu.Unlock()
 	v.startAlone(d, job{c, done})
+}
+
+func (v *Invoker) watched(c *engine.Call, done func(engine.CallResult)) func(engine.CallResult) {
+	if v.cfg.Watch == nil {
+		return done
+	}
+	ended := v.cfg.Watch(c)
+	if ended == nil {
+		return done
+	}
+	return func(result engine.CallResult) {
+		ended(result)
+		done(result)
+	}
 }
 
 // startAlone makes a call by itself, when the destination has room for it.

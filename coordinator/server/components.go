@@ -38,9 +38,11 @@ func (s *Server) probeComponents(ctx context.Context) (components []health.Compo
 			continue
 		}
 		probes.Go(func() {
+			ended := s.regions.parts.watchProbe(part.Name)
 			n, err := s.regions.place.CheckParticipant(ctx, &part)
 			s.connections.Note(health.Target{Kind: health.Database, Region: s.cfg.Region, Name: part.Name}, time.Since(began), err)
 			component := s.participantComponent(ctx, &part, err)
+			ended(component)
 			component.Cause = access.MaskURLs(component.Cause) // Viewers can read it.
 			mu.Lock()
 			defer mu.Unlock()

@@ -108,7 +108,7 @@ func (s *Server) probeMembers(ctx context.Context) map[string]error {
 
 func (s *Server) noteProbe(target health.Target, run func() error) error {
 	began := time.Now()
-	err := run()
+	err := s.countStoreProbe(target, run)
 	s.connections.Note(target, time.Since(began), err)
 	return err
 }

@@ -14,6 +14,8 @@ import (
 
 // This file checks that the journal has every commit that the arbiter does not.
 
+var errJournalBehind = errors.New("the journal is behind")
+
 // requireRemovedDecisions fails unless the journal has each transaction whose decision the arbiter has removed.
 func (s *Server) requireRemovedDecisions(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, controlTimeout)
@@ -29,7 +31,7 @@ func (s *Server) requireRemovedDecisions(ctx context.Context) error {
 	for origin, chains := range marks {
 		for n, seq := range chains {
 			if end := ends[[2]int{origin, n}]; end < seq {
-				return fmt.Errorf("the journal has slot %d of %s up to event %d, and the arbiter only after event %d", n, s.regions.place.RegionName(origin), end, seq)
+				return fmt.Errorf("%w: it has slot %d of %s up to event %d, and the arbiter only after event %d", errJournalBehind, n, s.regions.place.RegionName(origin), end, seq)
 			}
 		}
 	}

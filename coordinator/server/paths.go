@@ -41,6 +41,7 @@ func (s *Server) countRequest(req engine.Request, took time.Duration, err error)
 // countRead counts a read of accounts at a participant's database.
 func (s *Server) countRead(database, home string, took time.Duration, err error) {
 	key := paths.Key{Kind: paths.Calls, Entry: s.cfg.Region, Home: home, Participant: database}
+	s.regions.parts.noteRead(database, home, took, err)
 	if err == nil {
 		s.paths.Succeeded(key)
 		return

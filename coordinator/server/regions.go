@@ -74,6 +74,9 @@ type regions struct {
 	lacksMember atomic.Bool
 	// hasRemoved means that requireRemovedDecisions has passed.
 	hasRemoved atomic.Bool
+	// mayBeOutdated means that it has failed.
+	mayBeOutdated atomic.Bool
+	parts         *partCounter
 }
 
 // openRegions reads the regions file and asks the arbiter who this region is.
@@ -105,12 +108,14 @@ func (s *Server) openRegions(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	s.regions = &regions{file: f, client: cli, takeover: takeover.New(), arbiter: arbiter.New(cli, s.log), http: &http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{DialContext: dial.Dialer{}.DialContext, TLSClientConfig: secure, MaxIdleConnsPerHost: 128}}}
+	parts := &partCounter{s: s}
+	cli.KV = countedKV{cli.KV, parts}
+	s.regions = &regions{file: f, client: cli, parts: parts, takeover: takeover.New(), arbiter: arbiter.New(cli, s.log), http: &http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{DialContext: dial.Dialer{}.DialContext, TLSClientConfig: secure, MaxIdleConnsPerHost: 128}}}
 	s.signIn.StoreSignOuts(cli, arbiter.Prefix+"table/signed-out/")
 	s.regions.admin = s.peerClient()
 	s.regions.place, err = place.New(ctx, s.regions.takeover.WithCallbacks(place.Config{
 		Self: c.Region, Topology: f, Arbiter: s.regions.arbiter, Forward: forwarder{s}, HTTP: s.regions.http, Dial: dial.Dialer{}.DialContext, Log: s.log,
-		AllAdoptLive: s.allAdoptLive, SkipCommitChecks: c.SkipCommitChecks, Survive: c.SurvivesRegion(), OutcomesLast: c.KeepOutcomes / 2, RoundEnded: tasks.RoundEnded,
+		WatchDelivery: parts.watchDelivery, AllAdoptLive: s.allAdoptLive, SkipCommitChecks: c.SkipCommitChecks, Survive: c.SurvivesRegion(), OutcomesLast: c.KeepOutcomes / 2, RoundEnded: tasks.RoundEnded,
 	}))
 	if err == nil {
 		s.regions.identity, err = s.regions.arbiter.Identity(ctx)
@@ -352,7 +357,7 @@ func (s *Server) mountRegions(mux *http.ServeMux) {
 	})
 	// GET /region/ready is for load balancers: 200 only where begins are accepted.
 	mux.HandleFunc("GET /region/ready", func(w http.ResponseWriter, _ *http.Request) {
-		if !s.ready() || !s.runner.Accepts() || s.mayBeDeposed() {
+		if !s.ready() || !s.runner.Accepts() || s.mayBeDeposed() || s.isLeaving() {
 			w.WriteHeader(http.StatusServiceUnavailable)
 		}
 	})

@@ -81,6 +81,7 @@ func (s *Server) Run(ctx context.Context) error {
 		case <-ctx.Done():
 		case <-gctx.Done():
 		}
+		s.drainRegion(gctx)
 		s.stopping.Store(true)
 		delay.Wait(gctx, s.cfg.ShutdownDelay)
 		s.log.Info("stopping: refusing new requests and finishing those in progress")

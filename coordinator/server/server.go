@@ -259,7 +259,7 @@ func (s *Server) build(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	s.invoker = invoke.New(invoke.Config{InFlightMax: c.BranchInflightMax, BreakerFails: c.BreakerFails, BreakerPause: c.BreakerPause, Allow: allow, TLS: secure, Resolve: s.resolver(), Witness: s.callWitness(), Around: s.aroundCall(), Log: s.log,
+	s.invoker = invoke.New(invoke.Config{InFlightMax: c.BranchInflightMax, BreakerFails: c.BreakerFails, BreakerPause: c.BreakerPause, Allow: allow, TLS: secure, Resolve: s.resolver(), Witness: s.callWitness(), Around: s.aroundCall(), Watch: s.callWatch(), Log: s.log,
 		Gate: s.gate.Check, Proxy: s.branchProxy(), Registry: c.Registry, ConnectionAge: c.BranchConnectionAge, SingleRegion: s.regions == nil, DTMAnswers: c.DtmAnswers})
 	s.onClose(func() error { s.invoker.Close(); return nil })
 	var creds credentials.TransportCredentials

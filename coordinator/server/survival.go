@@ -2,12 +2,14 @@ package server
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/control"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/health"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/watcher"
@@ -19,12 +21,48 @@ import (
 
 func (s *Server) newWatcher() *watcher.Watcher {
 	r := s.regions
-	return &watcher.Watcher{Member: s.member.ID, Wants: s.cfg.SurvivesRegion(), FailbackAfter: s.cfg.FailbackAfter,
+	w := &watcher.Watcher{Member: s.member.ID, Wants: s.cfg.SurvivesRegion(), FailbackAfter: s.cfg.FailbackAfter,
 		BudgetBytes: s.cfg.ArbiterBudgetMib << 20, KeepFor: s.cfg.KeepOutcomes / 2,
-		Arbiter: r.arbiter, Place: r.place, Probe: s.probeForReport, Log: s.log,
+		Arbiter: r.arbiter, Place: r.place, Probe: s.probeForReport, Observe: r.parts.observe, Ping: s.ping, Recovered: s.wakeCallsTo, Log: s.log,
 		Task: func() control.Unattended {
 			return s.controlService().Unattended(s.member.ID, s.prepareRegion, s.log)
 		}}
+	return w.Prepared()
+}
+
+// ping reports whether any coordinator of a region answers, even with an error.
+func (s *Server) ping(ctx context.Context, region string) bool {
+	_, err := s.controlService().Regions.Any(ctx, region, "/healthz", nil)
+	return err == nil || errors.As(err, new(*adminclient.StatusError))
+}
+
+// wakeCallsTo ends the backoff of the calls to a region's accounts.
+func (s *Server) wakeCallsTo(region string) {
+	var slots []int
+	for n, owner := range s.regions.place.Owners() {
+		if owner.Region == region {
+			slots = append(slots, n)
+		}
+	}
+	s.runner.WakeCalls(slots)
+}
+
+// drainRegion precedes a stop with --drain-on-stop. The coordinator serves as usual meanwhile.
+func (s *Server) drainRegion(ctx context.Context) {
+	if s.cfg.DrainOnStop == 0 || ctx.Err() != nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, s.cfg.DrainOnStop)
+	defer cancel()
+	s.log.Info("stopping: asking another region to take the slots, unless a coordinator of this one continues")
+	if err := s.regions.watcher.Load().Leave(ctx); err != nil {
+		s.log.Warn("stopping without a complete drain", "err", err)
+	}
+}
+
+func (s *Server) isLeaving() bool {
+	w := s.regions.watcher.Load()
+	return w != nil && w.IsLeaving()
 }
 
 // notCurrent is Watcher.NotCurrent for the parts that start before the watcher.
@@ -56,7 +94,7 @@ func (s *Server) watchRegions(ctx context.Context, w *watcher.Watcher) error {
 
 // mayBeDeposed reports whether this coordinator would not have heard of its region's unattended failover.
 func (s *Server) mayBeDeposed() bool {
-	return s.usesSurvival() && time.Since(time.UnixMilli(s.regions.place.Heard())) > survival.SilentFor
+	return s.usesSurvival() && time.Since(time.UnixMilli(s.regions.place.Heard())) > survival.LeastPatience
 }
 
 // usesSurvival is also true without the flag, until the deployment has left the mode.
@@ -111,7 +149,9 @@ func (s *Server) probeForReport(ctx context.Context, phase survival.Phase) (repo
 		s.regions.hasRemoved.Store(false)
 	} else if phase == survival.On && !s.regions.hasRemoved.Load() {
 		err := s.requireRemovedDecisions(ctx)
-		if s.regions.hasRemoved.Store(err == nil); err != nil {
+		s.regions.hasRemoved.Store(err == nil)
+		s.regions.mayBeOutdated.Store(errors.Is(err, errJournalBehind))
+		if err != nil {
 			report.FailingStore = "a journal that may be outdated"
 			s.log.Warn("this region takes no slots until its journal has caught up", "err", err)
 		}

@@ -119,7 +119,7 @@ func (p *Place) confirmPages(ctx context.Context, part *registry.Participant, ro
 	var receivers []string
 	for _, region := range p.peersOf(part) {
 		if dep := p.Deployment(); !roster.IsOut(region) && !dep.WasRemoved(region) && isHTTP(part.Endpoints[region]) {
-			receivers = append(receivers, part.Endpoints[region])
+			receivers = append(receivers, region)
 		}
 	}
 	for query := (url.Values{"for": {protocol.EveryRegion}}); ; {
@@ -129,7 +129,7 @@ func (p *Place) confirmPages(ctx context.Context, part *registry.Participant, ro
 		}
 		var all confirmation
 		err = p.underRoster(ctx, revision, func(ctx context.Context) (err error) {
-			if all, err = p.deliverToAll(ctx, receivers, page); err != nil || !roster.AnyCovered() {
+			if all, err = p.deliverToAll(ctx, part, receivers, page); err != nil || !roster.AnyCovered() {
 				return err
 			}
 			accepted := slices.DeleteFunc(slices.Clone(all.Delivered), func(d definition) bool { return slices.Contains(all.Refused, d.Account) })
@@ -176,13 +176,13 @@ func (p *Place) underRoster(ctx context.Context, revision int64, work func(conte
 	return group.Wait()
 }
 
-// deliverToAll returns as delivered the definitions that all endpoints have taken, and those that their home has refused.
-func (p *Place) deliverToAll(ctx context.Context, endpoints []string, page definitionPage) (confirmation, error) {
-	answers, failures := make([]confirmation, len(endpoints)), make([]error, len(endpoints))
+// deliverToAll returns as delivered the definitions that all of some regions have taken, and those that their home has refused.
+func (p *Place) deliverToAll(ctx context.Context, part *registry.Participant, regions []string, page definitionPage) (confirmation, error) {
+	answers, failures := make([]confirmation, len(regions)), make([]error, len(regions))
 	var posts sync.WaitGroup
-	for i, endpoint := range endpoints {
+	for i, region := range regions {
 		posts.Go(func() {
-			raw, err := p.postRaw(ctx, endpoint, protocol.Definitions+"?exact=true", page.raw)
+			raw, err := p.deliverPage(ctx, part, region, page)
 			if failures[i] = err; err == nil {
 				failures[i] = json.Unmarshal(raw, &answers[i])
 			}
@@ -197,9 +197,20 @@ func (p *Place) deliverToAll(ctx context.Context, endpoints []string, page defin
 		}
 	}
 	for _, d := range page.Definitions {
-		if copies[d] == len(endpoints) || slices.Contains(all.Refused, d.Account) {
+		if copies[d] == len(regions) || slices.Contains(all.Refused, d.Account) {
 			all.Delivered = append(all.Delivered, d)
 		}
 	}
 	return all, errors.Join(failures...)
+}
+
+// watchedPageMax is the largest page whose delivery says how fast a region is. An import's pages take long anywhere.
+const watchedPageMax = 10
+
+func (p *Place) deliverPage(ctx context.Context, part *registry.Participant, region string, page definitionPage) (_ []byte, err error) {
+	if p.cfg.WatchDelivery != nil && len(page.Definitions) <= watchedPageMax {
+		ended := p.cfg.WatchDelivery(part.Name, region)
+		defer func() { ended(err) }()
+	}
+	return p.postRaw(ctx, part.Endpoints[region], protocol.Definitions+"?exact=true", page.raw)
 }

@@ -72,6 +72,8 @@ type Config struct {
 	ListPartlyPosted func(ctx context.Context, gid txn.Gid, cause error) error
 	// Survive makes ConfirmOwners ask the arbiter even before this process has seen a strict epoch.
 	Survive bool
+	// WatchDelivery, unless nil, sees each delivery of a few account definitions to another region. The function that it returns gets the result.
+	WatchDelivery func(participant, region string) func(error)
 	// RoundEnded gets the result of each round of a background loop, with the context that the loop was given. It may be nil.
 	RoundEnded func(context.Context, error)
 	// OutcomesLast is well below the time for which the regions keep outcomes. A younger commit that its owner lacks is a lost one.

@@ -3,6 +3,7 @@ package watcher
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"slices"
 	"strings"
@@ -15,6 +16,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/access"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/control"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/tasks"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/text"
 	"github.com/lockstep-tx/lockstep/region/arbiter"
 	"github.com/lockstep-tx/lockstep/region/delay"
@@ -47,17 +49,29 @@ type Watcher struct {
 	Place       *place.Place
 	// Probe may take seconds. It does not delay the reports, which repeat its last result.
 	Probe func(context.Context, survival.Phase) survival.Report
-	Task  func() control.Unattended
-	Log   *slog.Logger
+	// Observe returns the report's Parts and Usage at once.
+	Observe func() ([]survival.Part, map[string]int)
+	// Ping reports whether a coordinator of a region answers.
+	Ping func(ctx context.Context, region string) bool
+	// Recovered is called when a region has become healthy.
+	Recovered func(region string)
+	Task      func() control.Unattended
+	Log       *slog.Logger
 
-	mu           sync.Mutex // guards the next four
+	mu           sync.Mutex // guards the next five
 	probed       *survival.Report
 	phase        survival.Phase
 	problem      string
 	absent       []string
+	roster       survival.Roster
 	survives     atomic.Bool
 	lacksCurrent atomic.Bool
 	failures     atomic.Int32 // in a row
+
+	departure departure
+	pinger    *pinger
+	// early starts the next round at once.
+	early chan struct{}
 
 	// The rest belongs to Run.
 	detector survival.Detector
@@ -65,8 +79,20 @@ type Watcher struct {
 	lastRead time.Time
 	gone     []string
 	running  *job
-	// early starts the next round at once.
-	early chan struct{}
+	// recovered is survival.View.Recovered.
+	recovered string
+	healthy   map[string]time.Duration
+	// rosterRevision is that of the last round. It was first read at rosterSince.
+	rosterRevision int64
+	rosterSince    time.Time
+}
+
+// Prepared must be called once, when the exported fields are set.
+func (w *Watcher) Prepared() *Watcher {
+	w.early = make(chan struct{}, 1)
+	w.pinger = newPinger()
+	w.healthy = map[string]time.Duration{}
+	return w
 }
 
 // job is an action in progress.
@@ -75,6 +101,15 @@ type job struct {
 	cancel       context.CancelFunc
 	ended        <-chan struct{}
 	hasSucceeded atomic.Bool
+}
+
+func (j *job) hasEnded() bool {
+	select {
+	case <-j.ended:
+		return true
+	default:
+		return false
+	}
 }
 
 // Survives reports whether the last round has found nothing against surviving a region.
@@ -110,12 +145,13 @@ func (w *Watcher) Run(ctx context.Context) {
 	var background sync.WaitGroup
 	defer background.Wait()
 	w.readPhase(ctx)
-	w.early = make(chan struct{}, 1)
+	background.Go(func() { w.every(ctx, survival.PingEvery, nil, func() { w.ping(ctx, &background) }) })
 	background.Go(func() { w.every(ctx, probeEvery, nil, func() { w.probe(ctx) }) })
 	hasFailed := false
 	w.every(ctx, reportEvery, w.early, func() {
 		view, roster, err := w.observe(ctx)
-		w.survives.Store(err == nil && !w.Place.ArbiterRestored() && survival.Obstacle(view.Roster, view.Owners, view.Regions) == "")
+		tasks.RoundEnded(ctx, err)
+		w.survives.Store(err == nil && !view.Intentions.AutomationOff && !w.Place.ArbiterRestored() && survival.Obstacle(view.Roster, view.Owners, view.Regions) == "")
 		w.lacksCurrent.Store(err == nil && lacksCurrent(view))
 		if err != nil && !hasFailed && ctx.Err() == nil {
 			w.Log.Warn("the other regions cannot be watched; retrying", "err", err)
@@ -124,6 +160,7 @@ func (w *Watcher) Run(ctx context.Context) {
 		if hasFailed = err != nil; !hasFailed && !w.Place.ArbiterRestored() {
 			w.start(ctx, &background, view, roster)
 			w.watchSilence(view)
+			w.noteRecoveries(view)
 		}
 	})
 	if w.beat > 0 {
@@ -159,6 +196,28 @@ func (w *Watcher) every(ctx context.Context, interval time.Duration, early <-cha
 	}
 }
 
+// ping adds rounds while a region is about to vanish, so that its failover does not wait for the next one.
+func (w *Watcher) ping(ctx context.Context, background *sync.WaitGroup) {
+	deployment := w.Place.Deployment()
+	others := slices.DeleteFunc(slices.Clone(deployment.Members()), func(name string) bool { return name == w.Place.Self() })
+	stopping := w.pinger.tick(ctx, background, others, w.Ping)
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.roster.Phase == survival.On && slices.ContainsFunc(stopping, func(name string) bool { return !w.roster.IsOut(name) }) {
+		w.startRound()
+	}
+}
+
+// noteRecoveries waits for a second round, so that a region that only seemed healthy wakes no calls.
+func (w *Watcher) noteRecoveries(view survival.View) {
+	for _, h := range view.Regions {
+		if before := w.healthy[h.Name]; before > 0 && before <= reportEvery*3/2 && h.Healthy > reportEvery*3/2 {
+			w.Recovered(h.Name)
+		}
+		w.healthy[h.Name] = h.Healthy
+	}
+}
+
 func (w *Watcher) probe(ctx context.Context) {
 	w.mu.Lock()
 	phase := w.phase
@@ -179,6 +238,8 @@ func (w *Watcher) nextReport() *survival.Report {
 	w.beat++
 	report.Region, report.Member, report.Wants = w.Place.Self(), w.Member, w.Wants
 	report.Beat, report.Problem = w.beat, w.problem
+	report.Parts, report.Usage = w.Observe()
+	report.Peak, report.Leaving, report.FollowsIntentions = w.detector.Peak(), w.IsLeaving(), true
 	return &report
 }
 
@@ -201,8 +262,10 @@ func (w *Watcher) observe(ctx context.Context) (view survival.View, roster arbit
 	var reports []survival.Report
 	var reads errgroup.Group
 	refreshes := w.beat%refreshBeats == 0
-	reads.Go(func() (err error) { reports, err = w.Arbiter.Reports(ctx, w.nextReport(), w.gone...); return err })
-	reads.Go(func() (err error) { view.Roster, roster, err = w.Arbiter.Roster(ctx); return err })
+	var orders arbiter.Orders
+	own := w.nextReport()
+	reads.Go(func() (err error) { reports, err = w.Arbiter.Reports(ctx, own, w.gone...); return err })
+	reads.Go(func() (err error) { orders, err = w.Arbiter.Orders(ctx); return err })
 	reads.Go(func() (err error) { view.Moving, err = w.Task().Moving(ctx); return err })
 	if refreshes {
 		reads.Go(func() error { return w.Arbiter.RefreshRoster(ctx) })
@@ -212,7 +275,16 @@ func (w *Watcher) observe(ctx context.Context) (view survival.View, roster arbit
 	}
 	deployment := w.Place.Deployment()
 	view.Owners = w.Place.Owners()
-	view.Regions = w.detector.Observe(view.Self, deployment.Members(), reports, time.Since(w.lastRead))
+	view.Roster, view.Intentions, roster = orders.Roster, orders.Intentions, orders.RosterRow
+	if roster.Rev != w.rosterRevision {
+		w.rosterRevision, w.rosterSince = roster.Rev, time.Now()
+	}
+	view.JustChanged = time.Since(w.rosterSince) < survival.Precedence
+	view.Regions = w.detector.Read(survival.Reading{Self: view.Self, Regions: deployment.Members(), Reports: reports,
+		Elapsed: time.Since(w.lastRead), Roster: view.Roster, Pulses: w.pinger.read()})
+	if own.Leaving {
+		w.departure.verdict.Store(int32(survival.DecideStop(view)))
+	}
 	w.lastRead, w.gone = time.Now(), nil
 	for _, r := range reports {
 		if w.detector.Age(r.Member) > forgetAfter {
@@ -221,7 +293,7 @@ func (w *Watcher) observe(ctx context.Context) (view survival.View, roster arbit
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.phase = view.Roster.Phase
+	w.phase, w.roster = view.Roster.Phase, view.Roster
 	w.absent = view.Roster.NotCurrent(deployment.Members())
 	return view, roster, nil
 }
@@ -233,25 +305,31 @@ func isOverBudget(usage engine.Usage, budgetBytes int64) bool {
 
 // start does not wait for an action that it interrupts, which may be waiting for the failed region.
 func (w *Watcher) start(ctx context.Context, background *sync.WaitGroup, view survival.View, roster arbiter.In) {
-	action := survival.Decide(view)
-	if j := w.running; j != nil {
-		if action.Interrupts(j.action) || view.Outdates(j.action) {
-			j.cancel()
+	hasEnded := w.running == nil || w.running.hasEnded()
+	if hasEnded && w.running != nil {
+		if j := w.running; j.action.Kind == survival.Recover && j.hasSucceeded.Load() {
+			w.recovered = j.action.Region
 		}
-		select {
-		case <-j.ended:
-		default:
+		w.running = nil
+	}
+	isRecovered := func(h survival.Health) bool {
+		return h.Name == w.recovered && h.Healthy > 0 && view.Roster.IsOut(h.Name)
+	}
+	if !slices.ContainsFunc(view.Regions, isRecovered) {
+		w.recovered = ""
+	}
+	view.Recovered = w.recovered
+	action := survival.Decide(view)
+	if !hasEnded {
+		if !action.Interrupts(w.running.action) && !view.Outdates(w.running.action) {
 			return
 		}
+		w.running.cancel()
+		w.running = nil
 	}
-	last := w.running
-	w.running = nil
 	if action.Kind == survival.Wait {
 		w.setProblem("")
 		return
-	}
-	if last != nil && last.hasSucceeded.Load() && last.action.Kind == survival.Recover && action.Kind == survival.Recover && action.Region == last.action.Region && action.Then != nil {
-		action.Kind = survival.Record // The region has become healthy during that recovery, so only the roster is left to write.
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	j := &job{action: action, cancel: cancel, ended: ctx.Done()}
@@ -290,7 +368,7 @@ func (w *Watcher) perform(ctx context.Context, action survival.Action, view surv
 		w.setProblem("")
 		w.failures.Store(0)
 		return true
-	case ctx.Err() != nil:
+	case ctx.Err() != nil, errors.Is(err, arbiter.ErrChanged): // The next round decides again from the newer state.
 		log.Info("an automatic step was interrupted", "err", err)
 	default:
 		log.Error("an automatic step has failed; retrying", "err", err)
