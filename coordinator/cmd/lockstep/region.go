@@ -18,7 +18,11 @@ type regionCmd struct {
 	Verify  regionVerifyCmd  `cmd:"" group:"Check the regions:" help:"Run test transactions in every region and check replication. Exits with 1 if a check fails."`
 	History regionHistoryCmd `cmd:"" group:"Check the regions:" help:"Print all operations and the audit log, and verify its hash chain."`
 
-	Failover   regionFailoverCmd   `cmd:"" group:"Respond to a failed region:" help:"Force a failed region's slots over to another region. Only the arbiter and the target must be reachable. Unreplicated regional transactions may be lost or left in doubt."`
+	Drain      regionDrainCmd      `cmd:"" group:"Steer --survive region:" help:"Hand a region's slots over for maintenance, and keep it empty until region return."`
+	Return     regionReturnCmd     `cmd:"" group:"Steer --survive region:" help:"End a drain, or the long wait after a relapse, so that a region gets its slots back."`
+	Automation regionAutomationCmd `cmd:"" group:"Steer --survive region:" help:"Turn automatic failovers, recoveries and failbacks on or off."`
+
+	Failover   regionFailoverCmd   `cmd:"" group:"Respond to a failed region:" help:"Force a failed region's slots over to another region. Only the arbiter and the target must be reachable. With --survive region it loses nothing. Otherwise unreplicated regional transactions may be lost or left in doubt."`
 	Watch      regionWatchCmd      `cmd:"" group:"Respond to a failed region:" help:"Check whether a region has failed, from here and from the other regions. With --auto, fence it and fail over if every safety check passes."`
 	AtRisk     regionAtRiskCmd     `cmd:"" group:"Respond to a failed region:" help:"Show or change what a failed region's accounts may spend until it has recovered."`
 	Recover    regionRecoverCmd    `cmd:"" group:"Respond to a failed region:" help:"After you have restarted a failed region: post its unreplicated transactions, let it catch up, compare the regions and fail back. Repeat the command to resume."`

@@ -14,6 +14,7 @@ func (c *regionDrillCmd) rehearse(e *env, o *opened) error {
 	print := func(p *control.DrillPlan) {
 		if c.printChecks(e, o, p.Checks); p.Passed {
 			printExposure(e.out, p.Failover.Exposure, c.From, c.To)
+			warnOfLostProtection(e, p.Failover)
 		}
 	}
 	if c.DryRun {

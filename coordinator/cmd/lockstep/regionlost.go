@@ -32,6 +32,9 @@ type regionFailoverCmd struct {
 	Approve       bool          `help:"Approve the plan for another admin, and start nothing. See region policy."`
 	BreakGlass    string        `help:"Override the failover policy, with a reason for the audit." placeholder:"REASON"`
 	Scan          time.Duration `help:"How long to wait for surviving participants to list their open tries." default:"10s"`
+
+	// isComplete is that of the plan that was printed.
+	isComplete bool
 }
 
 // Run takes the slots.
@@ -50,7 +53,7 @@ func (c *regionFailoverCmd) run(e *env, o *opened) error {
 		}
 		c.print(e, p)
 		fmt.Fprintln(e.out, "nothing was written")
-		if c.FencedBy == "" && !c.MaySpend {
+		if c.FencedBy == "" && !c.MaySpend && !p.Complete {
 			next(e.out, c.consented(p.Hash)+c.fencingCaution()+", or use --may-spend in its place")
 		} else {
 			next(e.out, c.consented(p.Hash))
@@ -105,6 +108,9 @@ func (c *regionFailoverCmd) fencingCaution() string {
 
 // consented is the command with the consent to a plan.
 func (c *regionFailoverCmd) consented(hash string) string {
+	if c.isComplete { // Without a fence, the command refuses a plan that is no longer complete.
+		return c.again("--confirm-region " + c.From)
+	}
 	fencing := "--fenced-by " + cmp.Or(c.FencedBy, "power")
 	if c.MaySpend {
 		fencing = "--may-spend"
@@ -113,7 +119,10 @@ func (c *regionFailoverCmd) consented(hash string) string {
 }
 
 func (c *regionFailoverCmd) print(e *env, p *control.FailoverPlan) {
-	printExposure(e.out, p.Exposure, c.From, c.To)
+	if c.isComplete = p.Complete; !p.Complete {
+		printExposure(e.out, p.Exposure, c.From, c.To)
+	}
+	warnOfLostProtection(e, p)
 	if len(p.WillBlock) > 0 {
 		fmt.Fprintf(e.out, "warning: accounts that will be blocked in %s until they are repaired: %s\n", c.To, control.AccountList(p.WillBlock))
 	}
@@ -127,12 +136,22 @@ func (c *regionFailoverCmd) print(e *env, p *control.FailoverPlan) {
 		fmt.Fprintf(e.out, "a handover moved slots %s to %s but not their accounts; the replicas in %s will be promoted and known holds recreated\n",
 			control.SlotList(p.Stranded), c.To, c.To)
 	}
+	if p.Complete {
+		fmt.Fprintf(e.out, "plan %s: %d slots from %s to %s, complete\n  %s\n", p.Hash, len(p.Plan.Slots), c.From, c.To, p.Refuses)
+		return
+	}
 	evidence := cmp.Or(c.FencedBy, "not said yet")
 	if c.MaySpend {
 		evidence = string(failover.MaySpend)
 	}
 	fmt.Fprintf(e.out, "plan %s: %d slots from %s to %s, accounts at risk: %s, fenced by: %s\n", p.Hash, len(p.Plan.Slots), c.From, c.To, control.RiskText(p.Plan.Loss.Risk), evidence)
 	fmt.Fprintln(e.out, " ", p.Refuses)
+}
+
+func warnOfLostProtection(e *env, p *control.FailoverPlan) {
+	if p.EndsProtection != "" {
+		fmt.Fprintln(e.out, "warning:", p.EndsProtection)
+	}
 }
 
 func (c *regionFailoverCmd) moves() *moveFlags {

@@ -154,7 +154,7 @@ func (m *moveFlags) drive(e *env, o *opened, op *control.Operation) (*failover.R
 		fmt.Fprintf(e.out, "batch %d: %d slots; switched after %d ms, first success after %d ms\n", i+1, len(b.Slots), b.Given-b.Frozen, b.Served-b.Frozen)
 	}
 	tested := ""
-	if r.Moved > 0 {
+	if r.Moved > 0 && !r.WasFollowed {
 		tested = fmt.Sprintf("; %d of %d slots accepted a test write", r.Tested, r.Moved)
 	}
 	if 0 < r.Tested && r.Tested < r.Moved {

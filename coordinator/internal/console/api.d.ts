@@ -142,6 +142,7 @@ interface AdminclientRegionStatus {
   unadopted?: Array<number> | null;
   returning?: number;
   store_empty?: boolean;
+  task_success_ms?: Record<string, number> | null;
   diverged?: Array<PlaceDiverged> | null;
 }
 
@@ -205,6 +206,12 @@ interface ApiAtRiskRequest {
   reason: string;
   confirm_region?: string;
   approve?: boolean;
+  dry_run?: boolean;
+}
+
+interface ApiAutomationRequest {
+  on: boolean;
+  why?: string;
   dry_run?: boolean;
 }
 
@@ -276,6 +283,14 @@ interface ApiDivergent {
   action?: ApiAction;
 }
 
+interface ApiDrainRequest {
+  region: string;
+  to?: string;
+  keep_out?: boolean;
+  why?: string;
+  dry_run?: boolean;
+}
+
 interface ApiDriftLoop {
   over: string;
   covered_ms: number;
@@ -336,6 +351,8 @@ interface ApiFailoverPlan {
   stranded?: Array<number> | null;
   will_block?: Array<PlaceAccountProblem> | null;
   findings_unknown?: string;
+  complete?: boolean;
+  ends_protection?: string;
   policy: ApiPolicy;
   approvals?: Array<ApiApproval> | null;
 }
@@ -454,6 +471,10 @@ interface ApiOpenBranch {
   amount: number;
   currency: string;
   debit: boolean;
+}
+
+interface ApiOrder {
+  effect: string;
 }
 
 interface ApiOutcome {
@@ -595,6 +616,12 @@ interface ApiRetentionStatus {
 
 interface ApiRetryRequest {
   gids: Array<string> | null;
+}
+
+interface ApiReturnRequest {
+  region: string;
+  why?: string;
+  dry_run?: boolean;
 }
 
 interface ApiScan {

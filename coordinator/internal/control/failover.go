@@ -95,6 +95,11 @@ type FailoverPlan struct {
 	// FindingsUnknown says why WillBlock lacks the accounts with drift findings.
 	FindingsUnknown string `json:"findings_unknown,omitempty"`
 
+	// Complete means that --survive region has everything that the failed region had, so the plan needs no fence and has no exposure.
+	Complete bool `json:"complete,omitempty"`
+	// EndsProtection says why the plan ends the protection of --survive region, if it does.
+	EndsProtection string `json:"ends_protection,omitempty"`
+
 	Policy Policy `json:"policy"`
 	// Approvals lists the valid approvals of this plan and this statement about fencing.
 	Approvals []Approval `json:"approvals,omitempty"`
@@ -122,6 +127,9 @@ func (s Failovers) PlanFailover(ctx context.Context, a Actor, req FailoverReques
 		return nil, err
 	}
 	state := s.readState(ctx, &req)
+	if state.isComplete(&req) {
+		return s.planComplete(ctx, a, &req, state)
+	}
 	if err := state.guard(&req); err != nil {
 		return nil, err
 	}
@@ -147,7 +155,7 @@ func (s Failovers) planFailover(ctx context.Context, a Actor, req *FailoverReque
 	if err != nil {
 		return nil, err
 	}
-	out := &FailoverPlan{Policy: state.policy, owners: state.owners}
+	out := &FailoverPlan{Policy: state.policy, EndsProtection: state.endsProtection(req, evidence), owners: state.owners}
 	if out.Exposure, err = s.exposure(ctx, req, state, selected.ownedBy(state.owners, req.From)); err != nil {
 		return nil, err
 	}
@@ -191,6 +199,9 @@ func (s Failovers) StartFailover(ctx context.Context, a Actor, req FailoverReque
 	if err := s.checkPolicy(a, p, consent.BreakGlass); err != nil {
 		return nil, err
 	}
+	if p.Complete {
+		return s.startComplete(ctx, a, &req)
+	}
 	return s.start(ctx, a, p)
 }
 
@@ -215,7 +226,7 @@ func (s Failovers) consentedPlan(ctx context.Context, a Actor, req FailoverReque
 	if err != nil {
 		return nil, err
 	}
-	if err := req.requireEvidence(); err != nil {
+	if err := req.requireEvidence(); err != nil && !p.Complete {
 		return nil, err
 	}
 	if planned != nil {
@@ -230,7 +241,7 @@ func (p *FailoverPlan) checkConsent(c Consent) error {
 		return fail(PlanChanged, Action{}, "it is %s by now, not %s: what is exposed has changed, and the consent is void; nothing was written", p.Hash, c.Plan).in("plan")
 	case c.Region != p.Plan.From:
 		return fail(ConsentRequired, Action{}, "%q; type the lost region's name to consent to what is shown; nothing was written", c.Region).in("confirm_region")
-	case c.Plan == "":
+	case c.Plan == "" && !p.Complete:
 		return fail(ConsentRequired, Action{}, "say which plan you consent to: this one is %s; nothing was written", p.Hash).in("plan")
 	}
 	return nil
@@ -243,6 +254,7 @@ type failoverState struct {
 	operation string // in progress
 	voters    int
 	policy    Policy
+	orders    arbiter.Orders
 	err       error // of the arbiter
 
 	from, to  Region
@@ -267,6 +279,7 @@ func (s Failovers) readState(ctx context.Context, req *FailoverRequest) *failove
 		g.Go(func() (err error) { state.dep, err = s.Arbiter.Deployment(ctx); return err })
 		g.Go(func() (err error) { state.owners, err = s.Arbiter.Owners(ctx); return err })
 		g.Go(func() (err error) { state.operation, err = s.inProgress(ctx, &slot.Map{}); return err })
+		g.Go(func() (err error) { state.orders, err = s.Arbiter.Orders(ctx); return err })
 		g.Go(func() (err error) { state.policy, err = s.Policy(ctx); return err })
 		g.Go(func() error {
 			names, err := s.Arbiter.Voters(ctx)

@@ -29,6 +29,8 @@ type Operation struct {
 	started *failover.Plan
 	// copiedTo is the region that has the cancelled branches of all remaining slots.
 	copiedTo string
+	// followed is the operator's request, if the coordinators drive the operation for it.
+	followed *FailoverRequest
 }
 
 // testedWorld remembers the slots in which a test transaction succeeded, and respects earlier seals.
@@ -106,21 +108,21 @@ type Result struct {
 	failover.Run
 	// Moved counts the slots that have moved. Tested counts those in which this process ran a test transaction.
 	Moved, Tested int
+	// WasFollowed means that the coordinators have driven it, and have run the test transactions.
+	WasFollowed bool
 }
 
 // Drive continues the operation until it ends or is paused. progress, if not nil, receives a description of each step.
 func (op *Operation) Drive(ctx context.Context, progress func(string)) (*Result, error) {
-	if progress != nil {
-		op.conductor.Tell = func(format string, args ...any) { progress(fmt.Sprintf(format, args...)) }
+	drive := op.conduct
+	if op.followed != nil {
+		drive = op.follow
 	}
-	if err := op.relayTokens(ctx); err != nil {
-		return nil, fail(Incomplete, Action{Kind: Resume}, "the operation has stalled: %w", err)
-	}
-	run, err := op.conductor.Drive(ctx, op.ID)
+	run, err := drive(ctx, progress)
 	if err != nil {
 		return nil, fail(Incomplete, Action{Kind: Resume}, "the operation has stalled: %w", err)
 	}
-	out := &Result{Run: run}
+	out := &Result{Run: run, WasFollowed: op.followed != nil}
 	for _, batch := range run.Batches {
 		out.Moved += len(batch.Slots)
 		for _, n := range batch.Slots {
@@ -132,13 +134,24 @@ func (op *Operation) Drive(ctx context.Context, progress func(string)) (*Result,
 	return out, nil
 }
 
+func (op *Operation) conduct(ctx context.Context, progress func(string)) (failover.Run, error) {
+	if progress != nil {
+		op.conductor.Tell = func(format string, args ...any) { progress(fmt.Sprintf(format, args...)) }
+	}
+	if err := op.relayTokens(ctx); err != nil {
+		return failover.Run{}, err
+	}
+	return op.conductor.Drive(ctx, op.ID)
+}
+
 // Conclude returns the next step after an operation. It fails if the operation was aborted, or if moved accounts are still unusable
 // after accountsWait (0 means 30 seconds). After a failover it also waits until the transactions in doubt are listed.
 func (s Moves) Conclude(ctx context.Context, r *failover.Run, accountsWait time.Duration) (Action, error) {
 	next := Action{Kind: VerifyRegions}
-	if r.Plan.Kind == failover.Forced && len(r.Batches) > 0 {
+	switch isFailover := r.Plan.Kind == failover.Forced && len(r.Batches) > 0; {
+	case isFailover && !r.Plan.Loss.Risk.Complete:
 		next = Action{Kind: ListInDoubt, Region: r.Plan.To}
-	} else if r.Status == failover.Aborted {
+	case isFailover, r.Status == failover.Aborted:
 		next = Action{Kind: ShowStatus}
 	}
 	switch r.Status {
@@ -197,6 +210,11 @@ func (s Moves) ChangeStatus(ctx context.Context, a Actor, change StatusChange) (
 	run, err := s.LoadOperation(ctx, change.ID)
 	if err != nil {
 		return nil, err
+	}
+	if change.To == failover.Aborting && !a.isWatcher && !run.Status.Ended() {
+		if err := s.noteAbort(ctx, &run.Plan); err != nil {
+			return nil, err
+		}
 	}
 	op := s.operation(a, run.Plan.ID)
 	var now failover.Run

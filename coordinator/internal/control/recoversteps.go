@@ -249,7 +249,7 @@ func (r *RecoveryRun) list(ctx context.Context, region string, query url.Values)
 	}
 }
 
-// slotsAway returns, by their current owner, the slots that a failover took from a region and that no planned move has placed since.
+// slotsAway returns, by their current owner, the slots that a drain has moved from a region, or that a failover took from it and no planned move has placed since.
 func (s deployment) slotsAway(ctx context.Context, region string) (map[string][]int, error) {
 	dep, owners, err := s.membership(ctx)
 	if err != nil {
@@ -261,9 +261,14 @@ func (s deployment) slotsAway(ctx context.Context, region string) (map[string][]
 	if err != nil {
 		return nil, err
 	}
+	orders, err := s.Arbiter.Orders(ctx)
+	if err != nil {
+		return nil, err
+	}
 	away := map[string][]int{}
 	for n, owner := range owners {
-		if owner.Region != region && displacedFrom(seals[n], owner.Epoch.Region()) == dep.Index(region) {
+		wasDrained := slices.Contains(orders.Intentions.Homes[region], n)
+		if owner.Region != region && (wasDrained || displacedFrom(seals[n], owner.Epoch.Region()) == dep.Index(region)) {
 			away[owner.Region] = append(away[owner.Region], n)
 		}
 	}

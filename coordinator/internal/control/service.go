@@ -59,6 +59,9 @@ type Actor struct {
 	MFAAt time.Time
 	// Direct means that the caller uses its own credentials for the arbiter and the regions, which then check its role.
 	Direct bool
+
+	// isWatcher means that a coordinator acts for --survive region.
+	isWatcher bool
 }
 
 func (s *Service) deployment() deployment {

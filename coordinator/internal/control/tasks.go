@@ -107,6 +107,12 @@ func (s *Service) Failovers() Failovers {
 	return Failovers{s.editor(), s.participantCalls(), s.Accounts(), s.Monitor(), s.Moves()}
 }
 
+// Automation records the intentions by which operators steer --survive region.
+type Automation struct{ editor }
+
+// Automation returns that task.
+func (s *Service) Automation() Automation { return Automation{s.editor()} }
+
 // Recovery settles what a failed region or a restored arbiter has left. Its steps are the other tasks' commands.
 type Recovery struct {
 	editor

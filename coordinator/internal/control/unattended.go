@@ -39,7 +39,7 @@ func (s *Service) Unattended(member string, prepare func(context.Context, surviv
 		view.passesBlocked, view.pollEvery = true, rejoinPoll
 		return view.Recovery()
 	}
-	return Unattended{s.Recovery(), s.Region, Actor{Name: "coordinator " + member, Role: auth.RoleAdmin}, log, without, prepare}
+	return Unattended{s.Recovery(), s.Region, Actor{Name: "coordinator " + member, Role: auth.RoleAdmin, isWatcher: true}, log, without, prepare}
 }
 
 func (u Unattended) progress(line string) { u.log.Info("progress of an automatic step", "text", line) }
@@ -96,7 +96,7 @@ func (u Unattended) work(ctx context.Context, action survival.Action, owners *sl
 		return u.prepare(ctx, action.Kind, owners)
 	case survival.TakeOver:
 		return u.takeOver(ctx, action.Region, owners)
-	case survival.Recover, survival.Admit, survival.FailBack:
+	case survival.Recover, survival.Admit, survival.FailBack, survival.Drain:
 		return u.rejoin(ctx, action)
 	}
 	return nil

@@ -31,6 +31,8 @@ func (u Unattended) rejoin(ctx context.Context, action survival.Action) error {
 		return u.catchUpBy(ctx, u.s.members.definitionsFor(member), action.Region)
 	case survival.FailBack:
 		return u.failBack(ctx, action)
+	case survival.Drain:
+		return u.drain(ctx, action)
 	}
 	return u.recoverRegion(ctx, action, member)
 }
@@ -125,5 +127,9 @@ func (u Unattended) failBack(ctx context.Context, action survival.Action) error 
 	if err := run.resumeOperation(ctx); err != nil {
 		return err
 	}
-	return run.failBack(ctx)
+	run.req.Move.Waive = upgradeWaivers
+	if err := run.failBack(ctx); err != nil {
+		return err
+	}
+	return u.forgetHomes(ctx, action.Region)
 }

@@ -102,6 +102,7 @@ func routes() []route {
 	const viewer, admin = auth.RoleViewer, auth.RoleAdmin
 	failoverDefaults := control.FailoverRequest{ScanMillis: control.DefaultScan.Milliseconds(), Why: control.NoReason}
 	unexplained := statusChange{Why: control.NoReason}
+	unexplainedOrder := control.OrderOptions{Why: control.NoReason}
 	return []route{
 		define("GET openapi.json", viewer, "This document", none{}, func(*call, none) (json.RawMessage, error) { return openAPI, nil }).withoutArbiter(),
 		define("GET info", viewer, "Describe this coordinator", none{}, (*call).info).withoutArbiter(),
@@ -124,6 +125,10 @@ func routes() []route {
 		define("POST failovers/plan", admin, "Plan a forced failover, with its exposure. Changes nothing", failoverDefaults, forward((*control.Service).Failovers, control.Failovers.PlanFailover)),
 		define("POST failovers/approvals", admin, "Approve a forced failover for another admin", startFailover{FailoverRequest: failoverDefaults}, (*call).approveFailover),
 		define("POST failovers", admin, "Start a forced failover", startFailover{FailoverRequest: failoverDefaults}, (*call).startFailover).asynchronous(),
+
+		define("POST drains", admin, "Empty a region until it is returned", control.DrainRequest{OrderOptions: unexplainedOrder}, forward((*control.Service).Automation, control.Automation.Drain)),
+		define("POST returns", admin, "End a region's drain", control.ReturnRequest{OrderOptions: unexplainedOrder}, forward((*control.Service).Automation, control.Automation.Return)),
+		define("POST automation", admin, "Turn automatic failovers, recoveries and failbacks on or off", control.AutomationRequest{On: true, OrderOptions: unexplainedOrder}, forward((*control.Service).Automation, control.Automation.Switch)),
 
 		define("GET operations/{id}", viewer, "Get an operation and its audit lines", none{}, (*call).progress),
 		define("GET operations/{id}/outcome", viewer, "Check the accounts that an ended operation has moved", none{}, (*call).outcome),
