@@ -99,7 +99,7 @@ func (s *stateScan) blocks(ctx context.Context, region string) error {
 		f := s.report(region, id, "account %s is blocked in %s until its other findings are repaired: %s", id, region, block.Cause)
 		findings.SetDifferences(f, rowdiff.Of("lockstep_blocked (row)", rowdiff.Present, rowdiff.Missing))
 		if f.Gid = cmp.Or(block.Gid, "adoption"); repaired {
-			f.Text = findings.EqualButBlocked(f, block.Cause)
+			findings.MarkEqualButBlocked(f, block.Cause)
 			findings.Propose(f, "complete the adoption and unblock the account", findings.AccountRepair{Do: "unblock", Account: id})
 		}
 	}

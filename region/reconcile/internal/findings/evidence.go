@@ -188,15 +188,41 @@ type Settlement struct {
 	Committed []byte `json:"committed"`
 }
 
-func EqualButBlocked(f *Finding, cause string) string {
+// BlockKind says what has blocked an account. The values are stored.
+type BlockKind string
+
+// The kinds of blocks.
+const (
+	AdoptionBlock BlockKind = "adoption"
+	OtherBlock    BlockKind = "other"
+)
+
+// MarkEqualButBlocked describes an account whose only fault is a block. cause is from the participant's row of that block.
+func MarkEqualButBlocked(f *Finding, cause string) {
+	f.Text = equalButBlocked(f, cause)
+	f.BlockedBy = OtherBlock
+	if strings.HasPrefix(cause, history.AdoptionRefused) { // Participants store the kind as this marker.
+		f.BlockedBy = AdoptionBlock
+	}
+}
+
+func equalButBlocked(f *Finding, cause string) string {
 	return fmt.Sprintf("account %s is equal in all regions now, but still blocked in %s: %s", f.Account, f.Region, cause)
+}
+
+// blockKind also decodes a finding that an older release has stored.
+func (f *Finding) blockKind() BlockKind {
+	if f.BlockedBy == "" && strings.HasPrefix(f.Text, equalButBlocked(f, history.AdoptionRefused)) {
+		return AdoptionBlock
+	}
+	return f.BlockedBy
 }
 
 // CompletesAdoption reports whether the repair lifts an adoption's block from an account that is equal in all compared regions.
 // It frees no reserved money: a ledger's skipped holds are restored first, and those of a replicated account keep their own blocks.
 func (f *Finding) CompletesAdoption() bool {
 	var order AccountRepair
-	return strings.HasPrefix(f.Text, EqualButBlocked(f, history.AdoptionRefused)) && json.Unmarshal(f.Evidence, &order) == nil && order.Do == "unblock"
+	return f.blockKind() == AdoptionBlock && json.Unmarshal(f.Evidence, &order) == nil && order.Do == "unblock"
 }
 
 // OfHold says whether a finding is of a hold, and not of a record.

@@ -122,6 +122,8 @@ type Finding struct {
 	Failed int `json:"failed,omitempty"`
 	// Unproven: no chain proves the record that says what was lost; a person decides it by itself.
 	Unproven bool `json:"unproven,omitempty"`
+	// BlockedBy is set if the account is equal in all regions but still blocked. An older release's finding lacks it.
+	BlockedBy BlockKind `json:"blocked_by,omitempty"`
 	// Decision is a person's, of a finding that was quarantined.
 	Decision *Decision `json:"decision,omitempty"`
 	// Rest: it stands for findings of its class at its participant that are not listed, for there are too many: open, for those that have
