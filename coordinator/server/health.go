@@ -1,12 +1,9 @@
 package server
 
 import (
-	"cmp"
 	"context"
 	"errors"
-	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -29,6 +26,7 @@ const readyGrace = 5 * time.Second
 // monitor probes a dependency. database is set if that is one of the journal's.
 type monitor struct {
 	*health.Monitor
+	target   health.Target
 	database *journal.Journal
 }
 
@@ -42,25 +40,23 @@ func (m monitor) fault() *workhealth.Fault {
 
 // buildMonitors prepares the probes of etcd, the journal's databases and the region's own Kafka.
 func (s *Server) buildMonitors(context.Context) error {
-	add := func(name string, db *journal.Journal, probe func(context.Context) error) {
-		s.monitors = append(s.monitors, monitor{&health.Monitor{Name: name, Probe: probe}, db})
+	add := func(kind health.Kind, name string, db *journal.Journal, probe func(context.Context) error) {
+		target := health.Target{Kind: kind, Region: s.cfg.Region, Name: name}
+		noted := func(ctx context.Context) error { return s.noteProbe(target, func() error { return probe(ctx) }) }
+		s.monitors = append(s.monitors, monitor{&health.Monitor{Name: health.Component{Kind: kind, Name: name}.Key(), Probe: noted}, target, db})
 	}
-	add("etcd", nil, func(ctx context.Context) error { return etcdadmin.CheckWritable(ctx, s.etcd, etcdstore.Prefix) })
+	add(health.Etcd, "", nil, func(ctx context.Context) error { return etcdadmin.CheckWritable(ctx, s.etcd, etcdstore.Prefix) })
 	databases := s.journal.Databases()
 	for i, db := range databases {
-		add(health.JournalName(i, len(databases)), db, func(ctx context.Context) error { return probeJournal(ctx, db) })
+		add(health.Journal, health.JournalDatabase(i, len(databases)), db, func(ctx context.Context) error { return probeJournal(ctx, db) })
 	}
 	if s.regions != nil {
-		add("kafka", nil, s.regions.replica.CheckKafka)
+		add(health.Kafka, "", nil, s.regions.replica.CheckKafka)
 	}
 	for _, m := range s.monitors {
-		kind, name, _ := strings.Cut(m.Name, " ")
-		probe, target := m.Probe, health.Target{Kind: health.Kind(kind), Region: s.cfg.Region, Name: name}
-		m.Probe = func(ctx context.Context) error { return s.noteProbe(target, func() error { return probe(ctx) }) }
 		options := prometheus.GaugeOpts{Name: "lockstep_dependency_up", Help: "1 if the last probe of the dependency succeeded, and it accepts real writes.", ConstLabels: prometheus.Labels{"dependency": m.Name}}
 		err := s.metrics.Registry().Register(prometheus.NewGaugeFunc(options, func() float64 {
-			cause, _ := s.failureOf(m)
-			return oneIf(cause == "")
+			return oneIf(m.observe().Up)
 		}))
 		if err != nil {
 			return err
@@ -84,7 +80,7 @@ func (s *Server) unready() string {
 		if m.database != nil && hasJournal {
 			continue
 		}
-		if m.Err(readyGrace) != nil && (m.Name != "kafka" || !s.cfg.ReadyWithoutKafka) {
+		if m.Err(readyGrace) != nil && (m.target.Kind != health.Kafka || !s.cfg.ReadyWithoutKafka) {
 			return m.Name + " does not accept writes; see the log or run lockstep doctor"
 		}
 	}
@@ -94,52 +90,66 @@ func (s *Server) unready() string {
 	return ""
 }
 
-// failureOf returns why a dependency's probe or its real work fails, or "", and for how many milliseconds.
-func (s *Server) failureOf(m monitor) (cause string, forMillis int64) {
-	if err := m.Err(0); err != nil {
-		cause, forMillis = err.Error(), max(1, m.FailingFor().Milliseconds())
+// observe returns the state of the dependency's probe and of its real work.
+func (m monitor) observe() health.Component {
+	err, fault := m.Err(0), m.fault()
+	var forMillis int64
+	if err != nil {
+		forMillis = max(1, m.FailingFor().Milliseconds())
 		if m.database != nil && !errors.Is(err, health.ErrStarting) {
-			cause = cmp.Or(m.database.Stall(), cause)
+			if stall := m.database.Stall(); stall != "" {
+				err = health.Stalled.Errorf("%s", stall)
+			}
 		}
 	}
-	if fault := m.fault(); fault != nil {
-		return cmp.Or(cause, "it rejects writes: "+fault.Cause), max(forMillis, fault.ForMillis)
+	isDegraded := err == nil && fault != nil && !fault.OfServer
+	if fault != nil {
+		forMillis = max(forMillis, fault.ForMillis)
+		if err == nil {
+			err = errors.New("it rejects writes: " + fault.Cause)
+		}
 	}
-	return cause, forMillis
+	c := health.Observed(m.target.Kind, m.target.Region, m.target.Name, err)
+	c.Degraded = isDegraded
+	c.FailingMillis = forMillis
+	return c
 }
 
-// failingMillis returns RegionStatus.FailingMillis.
-func (s *Server) failingMillis() map[string]int64 {
-	out := map[string]int64{}
+// failures returns the dependencies that do not work, or reject some of their work.
+func (s *Server) failures() (out []health.Component) {
 	for _, m := range s.monitors {
-		if cause, forMillis := s.failureOf(m); cause != "" {
-			out[m.Name] = forMillis
+		if c := m.observe(); !c.Up {
+			out = append(out, c)
 		}
 	}
-	return out
+	return append(out, s.failingShards()...)
 }
 
-// degraded returns RegionStatus.Degraded.
-func (s *Server) degraded() map[string]string {
-	out := map[string]string{}
-	for _, m := range s.monitors {
-		if fault := m.fault(); fault != nil && !fault.OfServer {
-			out[m.Name] = "it rejects writes: " + fault.Cause
-		}
+// addFailure puts a dependency into a status, and into the maps that older releases read.
+func addFailure(status *RegionStatus, c health.Component) {
+	status.Failures = append(status.Failures, c)
+	if c.Degraded {
+		status.Degraded[c.Key()] = c.Cause
+	} else {
+		status.Failing[c.Key()] = c.Cause
 	}
-	return out
+	if c.FailingMillis > 0 {
+		status.FailingMillis[c.Key()] = c.FailingMillis
+	}
+}
+
+func (s *Server) addFailures(status *RegionStatus) {
+	status.Failing, status.Degraded, status.FailingMillis = map[string]string{}, map[string]string{}, map[string]int64{}
+	for _, c := range s.failures() {
+		addFailure(status, c)
+	}
 }
 
 // failing returns the errors of the dependencies that do not work at all.
 func (s *Server) failing() map[string]string {
-	out := map[string]string{}
-	for _, m := range s.monitors {
-		if cause, _ := s.failureOf(m); cause != "" && (m.Err(0) != nil || s.degraded()[m.Name] == "") {
-			out[m.Name] = cause
-		}
-	}
-	s.addFailingShards(out)
-	return out
+	var status RegionStatus
+	s.addFailures(&status)
+	return status.Failing
 }
 
 // warnings describes the current problems for lockstep status.
@@ -148,14 +158,15 @@ func (s *Server) warnings() (out []string) {
 		out = append(out, "this coordinator is not ready, so its list of members may be out of date: "+why)
 	}
 	for _, m := range s.monitors {
-		if cause, _ := s.failureOf(m); cause != "" {
-			out = append(out, m.Name+": "+cause)
+		if c := m.observe(); !c.Up {
+			out = append(out, m.Name+": "+c.Cause)
 		}
 	}
 	out = slices.Concat(out, s.participantStoreWarnings(), s.confinementWarnings(), s.pathWarnings())
-	clusters := map[string]string{}
-	s.addFailingShards(clusters)
-	return append(out, slices.Sorted(maps.Values(clusters))...)
+	for _, c := range s.failingShards() {
+		out = append(out, c.Cause)
+	}
+	return out
 }
 
 // grpcHealth serves readiness through grpc.health.v1.

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/health"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/tasks"
 	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/slot"
@@ -119,7 +120,8 @@ func (s *Server) addJournalDamage(status *RegionStatus) {
 		if slices.Contains(s.regions.notCurrent(), s.cfg.Region) {
 			remedy = "the rejoin restores them"
 		}
-		status.Failing["journal rows"] = fmt.Sprintf("%d slots have lost finished transactions; %s", len(damage.lost), remedy)
+		cause := health.LostRows.Errorf("%d slots have lost finished transactions; %s", len(damage.lost), remedy)
+		addFailure(status, health.Observed(health.Journal, s.cfg.Region, health.JournalRows, cause))
 	}
 	broken := map[int]string{}
 	for n, seq := range damage.gaps {

@@ -62,7 +62,7 @@ func (s *Server) stalledParticipants(ctx context.Context) map[string]health.Comp
 		all.Go(func() {
 			part := s.regions.place.Registry().Table().Named(path.Participant)
 			if cause := s.readStall(ctx, part); cause != "" {
-				c := health.Observed(health.Participant, region, part.Name, errors.New(cause))
+				c := health.Observed(health.Participant, region, part.Name, health.Stalled.Errorf("%s", cause))
 				c.Degraded = true
 				c.FailingMillis = path.FailingMillis
 				mu.Lock()
@@ -97,6 +97,7 @@ func explainStalls(components []health.Component, stalled map[string]health.Comp
 			components[i] = stall
 		case c.HasTimedOut, c.Degraded:
 			components[i].Cause = stall.Cause
+			components[i].Reason = stall.Reason
 		}
 	}
 }

@@ -305,8 +305,8 @@ func (s *Server) mountRegions(mux *http.ServeMux) {
 		}
 		// Another coordinator may have completed a slot's recovery.
 		st.Diverged = slices.DeleteFunc(r.place.Diverged(), func(d place.Diverged) bool { return !s.runner.Recovering(d.Slot) })
-		st.Deployment, st.Failing = r.identity.ID, s.failing()
-		st.Degraded, st.FailingMillis = s.degraded(), s.failingMillis()
+		st.Deployment = r.identity.ID
+		s.addFailures(&st)
 		st.Connections = s.troubledConnections()
 		st.UpMillis = time.Since(servesSince).Milliseconds()
 		st.TaskSuccessMillis = s.tasks.LastSuccessMillis()

@@ -8,6 +8,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/health"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/identity"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/shards"
 )
@@ -37,16 +38,17 @@ func (s *Server) engineShards() engine.Shards {
 	return s.shards
 }
 
-// addFailingShards adds the clusters that do not answer or have no coordinator. They do not affect readiness.
-func (s *Server) addFailingShards(failing map[string]string) {
+// failingShards returns the clusters that do not answer or have no coordinator. They do not affect readiness.
+func (s *Server) failingShards() (failing []health.Component) {
 	if s.shards == nil {
-		return
+		return nil
 	}
 	for i := range s.shards.Count() {
 		if err := s.runner.CheckShard(i); err != nil {
-			failing[fmt.Sprint("etcd cluster ", i)] = err.Error()
+			failing = append(failing, health.Observed(health.Etcd, s.cfg.Region, fmt.Sprint("cluster ", i), err))
 		}
 	}
+	return failing
 }
 
 func (s *Server) registerShardGauges(context.Context) error {

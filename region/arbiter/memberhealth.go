@@ -30,7 +30,7 @@ func (a *Arbiter) TimeMembers(ctx context.Context, note func(endpoint string, to
 			err := reconnect.WithCause(ctx, func(ctx context.Context) error {
 				status, err := a.cli.Status(ctx, endpoint)
 				if err == nil && len(status.Errors) > 0 {
-					return errors.New(strings.Join(status.Errors, "; "))
+					return memberErrors(status.Errors)
 				}
 				return err
 			})

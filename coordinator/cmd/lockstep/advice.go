@@ -16,6 +16,7 @@ var plainCommands = map[control.ActionKind]string{
 	control.Resume:           "region resume",
 	control.ArbiterRestored:  "region restored",
 	control.Abort:            "region abort",
+	control.AutomationOn:     "region automation on",
 	control.ListDivergence:   "region divergence",
 	control.ListParticipants: "participant list",
 	control.ScanDrift:        "drift run",
@@ -45,6 +46,8 @@ func (c *contextFile) command(o *opened, a control.Action) string {
 		line = own("region watch --from %s --to %s", a.From, a.To)
 	case control.RecoverRegion:
 		line = own("region recover %s --reason REASON", a.Region)
+	case control.ReturnRegion:
+		line = own("region return %s", a.Region)
 	case control.RecoverParticipant:
 		line = own("participant recover --region %s --reason REASON", a.Region)
 	case control.AdmitServer:

@@ -106,6 +106,9 @@ type regionStatusCmd struct {
 }
 
 func (c *regionStatusCmd) print(e *env, o *opened, status *control.Status) error {
+	if status.Verdict.Level == "" { // An older coordinator has answered.
+		status.Verdict = control.VerdictOf(status, time.Now())
+	}
 	if c.Output == "json" {
 		type withDrift struct {
 			control.Region
@@ -113,14 +116,15 @@ func (c *regionStatusCmd) print(e *env, o *opened, status *control.Status) error
 			Arbiter  []health.Component  `json:"arbiter,omitempty"`
 			Issues   []control.Issue     `json:"issues"`
 			Survival *control.Survival   `json:"survival,omitempty"`
+			Verdict  control.Verdict     `json:"verdict"`
 		}
 		var out []withDrift
 		for _, r := range status.Regions {
-			out = append(out, withDrift{r, status.Drift, status.Arbiter, status.Issues, status.Survival})
+			out = append(out, withDrift{r, status.Drift, status.Arbiter, status.Issues, status.Survival, status.Verdict})
 		}
 		return json.NewEncoder(e.out).Encode(out)
 	}
-	if err := c.printIssues(e, o, status.Issues); err != nil {
+	if err := errors.Join(c.printVerdict(e, o, status.Verdict), c.printIssues(e, o, status.Issues)); err != nil {
 		return err
 	}
 	w := tabwriter.NewWriter(e.out, 0, 0, 2, ' ', 0)

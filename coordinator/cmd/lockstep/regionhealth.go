@@ -15,15 +15,17 @@ import (
 // Run shows the regions. Without the arbiter it shows what the coordinators know, and fails.
 func (c *regionStatusCmd) Run(e *env) error {
 	connected := false
-	cause := c.reading(e, func(e *env, o *opened) error {
+	show := func(e *env, o *opened) error {
 		connected = true
 		status, err := o.read.Status(e.ctx)
 		if err != nil {
 			return err
 		}
-		return cmp.Or(c.print(e, o, status), arbiterFailure(status), c.verdict(o, status))
-	})
-	if connected || !services.Unavailable(cause) {
+		return cmp.Or(c.print(e, o, status), arbiterFailure(status), c.check(o, status))
+	}
+	cause := c.reading(e, show)
+	isOutage := services.Unavailable(cause)
+	if connected || !isOutage && health.ReasonOf(cause) != health.CertificateExpired {
 		return cause
 	}
 	o, err := c.load(e)
@@ -34,10 +36,29 @@ func (c *regionStatusCmd) Run(e *env) error {
 	if err != nil {
 		return err
 	}
+	if isOutage && status.ArbiterUnread { // The first read may have gone to the one member that hangs.
+		if cause = c.reading(e, show); connected {
+			return cause
+		}
+	}
 	return cmp.Or(c.print(e, o, status), cause)
 }
 
-func (c *regionStatusCmd) verdict(o *opened, status *control.Status) error {
+// printVerdict prints the lines with which the status begins.
+func (c *regionStatusCmd) printVerdict(e *env, o *opened, v control.Verdict) error {
+	out := &linePrinter{e: e}
+	out.line("VERDICT: " + v.Headline)
+	out.line("  requests:   " + v.Traffic)
+	out.line("  protection: " + v.Protection)
+	out.line("  to do:      " + v.Advice)
+	if step := c.command(o, v.Action); step != "" {
+		out.line("  command:    " + step)
+	}
+	out.line("")
+	return out.err
+}
+
+func (c *regionStatusCmd) check(o *opened, status *control.Status) error {
 	issues := status.NeedsAction(time.Now())
 	if !c.Check || len(issues) == 0 {
 		return nil
@@ -62,6 +83,8 @@ func printHealth(e *env, status *control.Status) error {
 			state := " DOWN"
 			if c.Up {
 				state = " up"
+			} else if c.Kind == health.Arbiter && status.ArbiterUnread {
+				state = " not read"
 			}
 			c.Region = ""
 			states = append(states, c.String()+state)
@@ -88,6 +111,8 @@ func (c *regionStatusCmd) printIssues(e *env, o *opened, issues []control.Issue)
 		severity := "WARNING: "
 		if issue.Critical {
 			severity = "CRITICAL: "
+		} else if issue.Planned {
+			severity = "PLANNED: "
 		}
 		out.line(severity + issue.Summary)
 		if issue.Clients != "" {

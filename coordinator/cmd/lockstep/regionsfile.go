@@ -17,6 +17,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/auth"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/control"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/health"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/services"
 	"github.com/lockstep-tx/lockstep/coordinator/store/etcdstore"
 	"github.com/lockstep-tx/lockstep/region/arbiter"
@@ -107,6 +108,10 @@ func (c *contextFile) connect(e *env, o *opened) (disconnect func(), err error) 
 	ctx, cancel := context.WithTimeoutCause(e.ctx, c.Timeout, errors.New("the arbiter did not answer in time"))
 	defer cancel()
 	cli, err := services.Arbiter(ctx, o.File)
+	if health.ReasonOf(err) == health.CertificateExpired {
+		message := strings.TrimSuffix(err.Error(), "; "+etcdstore.ErrCertificate.Error()) // The fault is not in this machine's files.
+		return nil, reworded{err, "arbiter: " + message + "; renew that member's certificate, or correct this machine's clock"}
+	}
 	if errors.Is(err, etcdstore.ErrCertificate) || status.Code(err) == codes.PermissionDenied {
 		return nil, fmt.Errorf("arbiter: %w (arbiter-ca, arbiter-cert and arbiter-key in %s)", err, c.Context)
 	}

@@ -23,6 +23,8 @@ type RegionStatus struct {
 	Degraded map[string]string `json:"degraded,omitempty"`
 	// FailingMillis has for how long each of those has failed, where that is known.
 	FailingMillis map[string]int64 `json:"failing_ms,omitempty"`
+	// Failures has the dependencies of Failing and Degraded as typed data. Older releases omit it; see FailedComponents.
+	Failures []health.Component `json:"failures,omitempty"`
 	// Connections has what this coordinator cannot reach, or only slowly.
 	Connections []health.Connection `json:"connections,omitempty"`
 	// UpMillis is for how long this coordinator has served.
@@ -83,6 +85,14 @@ func (s *RegionStatus) Unhealthy() map[string]string {
 	maps.Copy(all, s.Degraded)
 	maps.Copy(all, s.Failing)
 	return all
+}
+
+// FailedComponents returns Failures, or what an older release says instead.
+func (s *RegionStatus) FailedComponents(region string) []health.Component {
+	if len(s.Failures) > 0 {
+		return s.Failures
+	}
+	return health.DecodeReleased(region, s.Unhealthy(), s.FailingMillis)
 }
 
 // Coordinator describes one coordinator that answered.

@@ -115,6 +115,7 @@ interface AdminclientRegionStatus {
   failing?: Record<string, string> | null;
   degraded?: Record<string, string> | null;
   failing_ms?: Record<string, number> | null;
+  failures?: Array<HealthComponent> | null;
   connections?: Array<HealthConnection> | null;
   up_ms?: number;
   slow_journal?: string;
@@ -393,6 +394,7 @@ interface ApiFinding {
   refused?: number;
   failed?: number;
   unproven?: boolean;
+  blocked_by?: string;
   decision?: ReconcileDecision;
   rest?: string;
   of?: ReconcileSpan;
@@ -423,6 +425,9 @@ interface ApiIssue {
   caused_by?: string;
   failing_ms?: number;
   clients?: string;
+  reason?: string;
+  shared?: boolean;
+  planned?: boolean;
 }
 
 interface ApiLeg {
@@ -576,6 +581,7 @@ interface ApiRegion {
   refused?: Array<WitnessRefused> | null;
   clients?: ApiClientOutcomes;
   rejects?: boolean;
+  maintenance?: boolean;
 }
 
 interface ApiRegionExposure {
@@ -718,11 +724,13 @@ interface ApiStarted {
 }
 
 interface ApiStatus {
+  verdict?: ApiVerdict;
   regions: Array<ApiRegion> | null;
   owners: Array<string> | null;
   operation?: FailoverRun;
   drift: ApiDriftStatus;
   arbiter?: Array<HealthComponent> | null;
+  arbiter_unread?: boolean;
   survival?: ApiSurvival;
   issues: Array<ApiIssue> | null;
 }
@@ -738,6 +746,9 @@ interface ApiSurvival {
   regions?: Record<string, string> | null;
   problems?: Array<string> | null;
   pinned?: Array<string> | null;
+  automation_off?: boolean;
+  drains?: Record<string, SurvivalDrained> | null;
+  leaving?: Array<string> | null;
 }
 
 interface ApiUnstopRequest {
@@ -752,6 +763,21 @@ interface ApiUnstopped {
   description: string;
   applied: number;
   was_stopped: boolean;
+}
+
+interface ApiVerdict {
+  level: string;
+  headline: string;
+  serving: Array<string> | null;
+  unserved_slots: number;
+  traffic: string;
+  requests: number;
+  failed: number;
+  uncounted?: Array<string> | null;
+  protection: string;
+  survives: boolean;
+  advice: string;
+  action?: ApiAction;
 }
 
 interface ApiWaiveHoldsRequest {
@@ -900,6 +926,7 @@ interface HealthComponent {
   name?: string;
   up: boolean;
   cause?: string;
+  reason?: string;
   store?: string;
   unchecked?: boolean;
   overloaded?: boolean;
@@ -993,6 +1020,7 @@ interface ReconcileFinding {
   refused?: number;
   failed?: number;
   unproven?: boolean;
+  blocked_by?: string;
   decision?: ReconcileDecision;
   rest?: string;
   of?: ReconcileSpan;
@@ -1089,6 +1117,12 @@ interface SlotRisk {
   policy: string;
   cap?: number;
   complete?: boolean;
+}
+
+interface SurvivalDrained {
+  keep_out?: boolean;
+  who?: string;
+  why?: string;
 }
 
 interface WitnessRefused {

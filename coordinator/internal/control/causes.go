@@ -2,7 +2,7 @@ package control
 
 import (
 	"cmp"
-	"regexp"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -55,13 +55,16 @@ const (
 	partSurvival     health.Kind = "survival"
 	partDivergence   health.Kind = "divergence"
 	partStoppedSlot  health.Kind = "stopped slot"
+	partMaintenance  health.Kind = "maintenance"
+	partAutomation   health.Kind = "automation"
 )
 
-// layers has each kind after those that it depends on. A divergence and a stopped slot are in none, because they outlast their causes.
+// layers has each kind after those that it depends on. A divergence is in none, because it outlasts its cause.
 var layers = []health.Kind{
+	partAutomation, partMaintenance,
 	health.Arbiter, health.Region, health.Etcd, health.Journal, health.Participant, health.Kafka, partArbiterLink, partLink, partReplication, partBound,
 	partCalls, partOperation, partAccounts, partPolicy, partClock, health.Coordinator, partTransactions, partClients, partReplicas, partStuck,
-	health.ArbiterMember, partRecovery, partVerification, partSurvival,
+	health.ArbiterMember, partRecovery, partVerification, partSurvival, partStoppedSlot,
 }
 
 // explains reports whether one issue can cause another of the same layer or a later one.
@@ -70,20 +73,23 @@ func explains(cause, effect *Issue) bool {
 	is := func(kinds ...health.Kind) bool { return slices.Contains(kinds, c.Kind) }
 	isAtEitherEnd := c.Region == e.Region || c.Region == e.From
 	isOnSameLink := isAtEitherEnd && (c.From == e.Region || c.From == e.From)
+	if cause.Planned {
+		return explainsAsPlanned(cause, effect)
+	}
 	switch e.Kind {
-	case health.Region, health.Coordinator:
-		return is(health.Arbiter) && strings.Contains(effect.Summary, health.WaitingForArbiter)
-	case health.Journal, health.Participant, health.Kafka: // They may share a server, a disk or a network.
-		mayShareProcess := is(health.Participant) && e.Kind == health.Participant && lastClause(cause.Summary) == lastClause(effect.Summary)
-		hasStalled := strings.Contains(cause.Summary, noAnswer) || strings.Contains(cause.Summary, "is stalled")
-		mayShareStall := is(health.Journal, health.Participant) && hasStalled && strings.Contains(effect.Summary, noAnswer+" from its database")
-		return c.Region == e.Region && (mayShareProcess || mayShareStall || haveSameError(cause.Summary, effect.Summary))
-	case health.ArbiterMember:
-		return is(health.Arbiter) && cause.slowsPayments
+	case health.Region, health.Coordinator: // A coordinator cannot finish starting without the arbiter.
+		return cause.isLostMajority && effect.Reason == health.Starting
+	case health.Etcd, health.Journal, health.Participant, health.Kafka:
+		return is(health.Etcd, health.Journal, health.Participant) && sharesFault(cause, effect)
+	case health.ArbiterMember: // Nothing records a member's region, so only the time can tie it to one.
+		failedWithIt := cause.FailingMillis > 0 && millis(cause.FailingMillis-effect.FailingMillis).Abs() <= together
+		return is(health.Arbiter) && cause.slowsPayments || is(health.Region, health.Etcd) && failedWithIt
+	case partStoppedSlot:
+		return cause.hasLostData && isAtEitherEnd
 	case partArbiterLink:
 		return is(health.Arbiter)
 	case partLink, partReplication:
-		isCallersFault := is(health.Participant) && c.Region == e.From && strings.Contains(cause.Summary, onlySome) && lastClause(cause.Summary) == lastClause(effect.Summary)
+		isCallersFault := is(health.Participant) && c.Region == e.From && cause.failsOnlySome && beganTogether(cause, effect)
 		return isCallersFault || is(health.Region, health.Etcd, health.Journal) && isAtEitherEnd || is(health.Kafka) && c.Region == e.From ||
 			is(partLink, partReplication) && isOnSameLink || is(health.Arbiter) && e.Kind == partReplication
 	case partBound:
@@ -109,15 +115,36 @@ func explains(cause, effect *Issue) bool {
 	}
 }
 
-var addressPattern = regexp.MustCompile(`[\w.-]+:\d{2,5}\b`)
+// together is the longest time between the first failures of two servers that share a fault. Probes time out at different rates.
+const together = 15 * time.Second
 
-func lastClause(summary string) string { return summary[strings.LastIndex(summary, ": ")+1:] }
+// beganTogether is true if either start is unknown. A participant reports 1 ms for that.
+func beganTogether(a, b *Issue) bool {
+	return min(a.FailingMillis, b.FailingMillis) <= 1 || millis(a.FailingMillis-b.FailingMillis).Abs() <= together
+}
 
-// haveSameError compares the root causes of two summaries. A network error must also name the same address.
-func haveSameError(a, b string) bool {
-	addresses := addressPattern.FindAllString(a, -1)
-	isSameAddress := slices.ContainsFunc(addresses, func(address string) bool { return strings.Contains(b, address) })
-	return lastClause(a) == lastClause(b) && (isSameAddress || len(addresses) == 0 || strings.Contains(lastClause(a), "SQLSTATE"))
+// sharesFault reports whether two servers of one region probably fail for one cause, such as their machine, disk or network.
+func sharesFault(a, b *Issue) bool {
+	if a.Part.Region != b.Part.Region {
+		return false
+	}
+	if a.needsOnlyRepair && b.needsOnlyRepair {
+		hasSameReason := a.Reason.Hangs() && b.Reason.Hangs() || a.Reason == b.Reason && a.Reason == health.Full
+		return hasSameReason || beganTogether(a, b)
+	}
+	areParticipants := a.Part.Kind == health.Participant && b.Part.Kind == health.Participant
+	return areParticipants && a.Action == b.Action || a.Reason == health.Starting && b.Reason == health.Starting
+}
+
+// explainsAsPlanned is explains for an operator's intention.
+func explainsAsPlanned(cause, effect *Issue) bool {
+	e := effect.Part
+	if e.Kind == partSurvival {
+		return cause.endsProtection
+	}
+	_, isServer := health.Impacts[e.Kind]
+	followsStop := isServer || slices.Contains([]health.Kind{partArbiterLink, partLink, partReplication, partReplicas, partRecovery}, e.Kind)
+	return cause.isEmptied && followsStop && (e.Region == cause.Part.Region || e.From == cause.Part.Region)
 }
 
 // mayFailPayments is false for a warning that must not take the blame for a critical issue.
@@ -161,19 +188,40 @@ func arrange(issues []Issue) []Issue {
 		consequence.Effect = strings.TrimSpace(strings.TrimPrefix(consequence.Effect, unexplained))
 		incidents[root] = append(incidents[root], consequence)
 	}
-	var critical, recent, others []Issue
+	var majority, critical, recent, others []Issue
 	for _, in := range incidents {
 		hasStoppedWork := slices.ContainsFunc(in, func(i Issue) bool { return i.Critical })
+		in.nameSharedFault()
 		switch in.setSeverity(); {
 		case !hasStoppedWork:
 			others = append(others, in...)
+		case in[0].isLostMajority:
+			majority = in
 		case in[0].Critical:
 			critical = append(critical, in...)
 		default:
 			recent = append(recent, in...)
 		}
 	}
-	return append([]Issue{}, slices.Concat(critical, recent, others)...)
+	if len(majority) > 0 && len(critical) > 0 { // It blocks the failover that would end the others.
+		majority[0].Critical = true
+	}
+	return append([]Issue{}, slices.Concat(majority, critical, recent, others)...)
+}
+
+// nameSharedFault keeps the first of several failing servers from taking all the blame.
+func (in incident) nameSharedFault() {
+	var kinds []string
+	for _, i := range in {
+		if i.needsOnlyRepair && i.Part.Region == in[0].Part.Region && !slices.Contains(kinds, string(i.Part.Kind)) {
+			kinds = append(kinds, string(i.Part.Kind))
+		}
+	}
+	if len(kinds) > 1 && in[0].needsOnlyRepair {
+		in[0].Shared = true
+		shared := fmt.Sprintf("Several servers in %s fail together (%s), so check what they share, such as a machine, a disk or the network.", in[0].Part.Region, strings.Join(kinds, ", "))
+		in[0].Effect = strings.TrimSpace(shared + " " + in[0].Effect)
+	}
 }
 
 // rootCauses returns the position of each issue's cause, which is its own if no other explains it.
@@ -191,7 +239,8 @@ func rootCauses(issues []Issue) []int {
 			}
 			isCause := func(c int) bool {
 				cause := &issues[c]
-				return explains(cause, effect) && (cause.mayFailPayments() || !effect.Critical || lastsUntilTakeover(cause, effect))
+				isPeer := cause.needsOnlyRepair && effect.needsOnlyRepair && !issues[roots[c]].Planned
+				return explains(cause, effect) && (cause.mayFailPayments() || !effect.Critical || isPeer || lastsUntilTakeover(cause, effect))
 			}
 			isFailedCause := func(c int) bool { return isCause(c) && !issues[roots[c]].slowsPayments }
 			if at := slices.IndexFunc(earlier, isFailedCause); at >= 0 {

@@ -3,6 +3,7 @@ package control
 import (
 	"errors"
 	"io"
+	"net/http"
 	"slices"
 	"strings"
 	"testing"
@@ -44,7 +45,7 @@ func TestOneIncidentHasOneHeadline(t *testing.T) {
 		},
 		"arbiter is failing": func(s *Status, east, west *Region) {
 			s.Arbiter[0] = health.Observed(health.Arbiter, "", "", io.EOF)
-			east.Status, east.Error = nil, "503: this coordinator is starting: "+health.WaitingForArbiter
+			*east = mergeStatuses("east", []adminclient.CoordinatorStatus{{Err: &adminclient.StatusError{Code: http.StatusServiceUnavailable}}})
 			west.Status.ArbiterMillis = 60_000
 			west.Status.Lagging = "west has unreplicated commits"
 		},

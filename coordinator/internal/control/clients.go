@@ -54,6 +54,9 @@ func (status *Status) addClients() {
 	failed, requests, where := 0, 0, ""
 	for i := range status.Regions {
 		r := &status.Regions[i]
+		if r.Status == nil && r.Maintenance {
+			continue
+		}
 		if r.Status == nil {
 			sentences = append(sentences, r.describeUncounted())
 			where = "Elsewhere, "
@@ -75,7 +78,7 @@ func (status *Status) addClients() {
 			where, 100*float64(failed)/float64(requests), paths.Window, strings.Join(counts, ", ")))
 	}
 	anyAnswers := slices.ContainsFunc(status.Regions, func(r Region) bool { return r.Status != nil })
-	if len(status.Issues) > 0 && anyAnswers {
+	if len(status.Issues) > 0 && anyAnswers && !status.Issues[0].Planned {
 		status.Issues[0].Clients = strings.Join(sentences, " ")
 	}
 }

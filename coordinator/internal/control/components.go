@@ -3,50 +3,16 @@ package control
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"maps"
 	"net/http"
 	"slices"
-	"strings"
 	"sync"
 
 	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/health"
-	"github.com/lockstep-tx/lockstep/coordinator/internal/services"
-	"github.com/lockstep-tx/lockstep/coordinator/internal/text"
 	"github.com/lockstep-tx/lockstep/region/slot"
 	"github.com/lockstep-tx/lockstep/region/storecheck"
 )
-
-// StatusWithoutArbiter returns what the coordinators know, after reading the arbiter has failed with cause.
-// It returns cause if that is not an outage, or if no coordinator answers.
-func (s Monitor) StatusWithoutArbiter(ctx context.Context, cause error) (*Status, error) {
-	if !services.Unavailable(cause) {
-		return nil, cause
-	}
-	names := s.File.Names()
-	out := &Status{Regions: make([]Region, len(names))}
-	var all sync.WaitGroup
-	for i, name := range names {
-		all.Go(func() {
-			r := s.region(ctx, name)
-			if r.Status != nil {
-				maps.Copy(r.Slots, r.Status.Slots)
-				r.Forced = r.Status.Unsettled
-			}
-			out.Regions[i] = r
-		})
-	}
-	all.Wait()
-	if !slices.ContainsFunc(out.Regions, func(r Region) bool { return r.Status != nil }) {
-		return nil, cause
-	}
-	s.addComponents(ctx, out, fmt.Errorf("no majority answers from here: %w", cause))
-	out.addSurvivalWithoutArbiter()
-	out.Issues = issues(out.Regions, "", DriftStatus{}, out.addIssues)
-	out.addClients()
-	return out, nil
-}
 
 // addComponents asks each reachable region for its probes. An arbiter member is up if any region reaches it.
 func (s Monitor) addComponents(ctx context.Context, out *Status, arbiterErr error) {
@@ -66,7 +32,7 @@ func (s Monitor) addComponents(ctx context.Context, out *Status, arbiterErr erro
 			}
 			continue
 		}
-		r.Components = append(r.Components, health.Dependencies(r.Region, r.Status.Unhealthy())...)
+		r.Components = append(r.Components, health.Dependencies(r.Region, r.Status.FailedComponents(r.Region))...)
 		all.Go(func() {
 			err := s.Regions.Call(ctx, r.Region, http.MethodGet, health.Path, &probed[i])
 			if err != nil && !adminclient.HasStatus(err, http.StatusNotFound) { // Older releases lack the route.
@@ -96,25 +62,27 @@ func (s Monitor) addComponents(ctx context.Context, out *Status, arbiterErr erro
 
 // addIssues adds the issues of the arbiter, the participants, stuck transactions and unfinished failovers.
 func (status *Status) addIssues(l *issueList) {
-	if !status.Arbiter[0].Up {
-		status.addArbiterOutage(l)
-	} else {
-		l.addMembers(status.Arbiter[1:])
-	}
+	status.addArbiterIssues(l)
 	for _, r := range status.Regions {
 		if r.Status != nil {
 			l.addStuck(&r)
 		}
 		for _, c := range r.busiestFirst() {
-			switch needsDecision := c.Store == string(storecheck.NewServer) || c.Confined != ""; {
+			isOutdatedHome := c.Store == string(storecheck.Behind) && r.owned() > 0
+			switch needsDecision := c.Store == string(storecheck.NewServer) || c.Confined != "" || isOutdatedHome; {
+			case c.Up || c.Kind != health.Participant:
 			case needsDecision:
-				l.addFailing(rankDecision, c, participantAction(c))
-			case c.Kind == health.Participant:
-				l.addFailing(rankAccounts, r.withScope(c), participantAction(c))
+				l.addServer(rankDecision, &r, c, participantAction(c))
+			default:
+				l.addServer(rankAccounts, &r, c, participantAction(c))
 			}
 		}
-		if r.Status != nil && r.Away+r.Lost > 0 {
-			l.addReturned(&r, status.Survival.whyOut(r.Region))
+		switch {
+		case r.Status == nil || r.Away+r.Lost == 0:
+		case r.survival.isUnattended():
+			l.addRejoining(&r)
+		default:
+			l.addReturned(&r)
 		}
 		for _, risk := range r.AtRisk {
 			l.addAtRisk(r.Region, risk)
@@ -133,54 +101,14 @@ func (r *Region) busiestFirst() []health.Component {
 	return slices.SortedStableFunc(slices.Values(r.Components), func(a, b health.Component) int { return load[b.Name] - load[a.Name] })
 }
 
-// addMembers is for an arbiter that answers reads. It may still refuse writes, as under an alarm.
-func (l *issueList) addMembers(members []health.Component) {
-	action := Action{Kind: CheckArbiter, Note: "repair the member, and start it on its own data directory"}
-	failing := slices.DeleteFunc(slices.Clone(members), func(c health.Component) bool { return c.Up })
-	if 2*len(failing) > len(members) {
-		runbook := health.Impacts[health.Arbiter].Runbook
-		if strings.Contains(failing[0].Cause, "NOSPACE") {
-			runbook = "runbooks/arbiter-full.md"
-		}
-		issue := l.add(rankLink, runbook, verifyAfterRepair, "the arbiter answers reads, but most of its members are failing: %s", text.ShortenCause(failing[0].Cause, 300))
-		issue.about(health.Arbiter, "")
-		issue.slowsPayments = true
-	}
-	for _, member := range failing {
-		l.addFailing(rankRedundancy, member, action)
-	}
-}
-
-// addArbiterOutage states the outage's real effect.
-func (status *Status) addArbiterOutage(l *issueList) {
-	majority, action := status.Arbiter[0], Action{Kind: CheckArbiter}
-	var causes []string
-	for _, member := range status.Arbiter[1:] {
-		if !member.Up {
-			causes = append(causes, member.Name+": "+strings.Trim(lastClause(member.Cause), ` "`))
-		}
-	}
-	if len(causes) > 0 {
-		majority.Cause = "no majority answers from here: " + strings.Join(causes, "; ")
-	}
-	for _, r := range status.Regions {
-		if r.Status == nil {
-			continue
-		}
-		majority.FailingMillis = max(majority.FailingMillis, r.Status.ArbiterMillis)
-		if r.Status.Lagging != "" && !status.wantsSurvival() {
-			majority.Effect = "Every new payment in " + r.Region + " gets 503, because it exceeds --max-unreplicated-age and cannot decide globally."
-			majority.Runbook = liftRunbook
-			action = Action{Kind: LiftBound, Region: r.Region, Note: "unless you can restart the arbiter now; a failover could then lose more"}
-		}
-	}
-	l.addFailing(rankStopped, majority, action)
-}
-
 // addReturned reports a region that runs again after a failover. Only the operator knows whether its original disks still exist.
-func (l *issueList) addReturned(r *Region, whyOut string) {
+func (l *issueList) addReturned(r *Region) {
 	rank, action := rankRecovery, Action{Kind: RecoverRegion, Region: r.Region}
 	impact := health.Impact{Runbook: "runbooks/region-returned.md"}
+	state := "has returned"
+	if r.hasFailingServer() { // Its coordinator may never have stopped.
+		state = "answers but is failing"
+	}
 	if r.Lost > 0 { // Recovery ends the at-risk policy, so it comes first.
 		rank, action.Note = rankOperation, disksLostNote(r.Region)
 		if r.Status.StoreEmpty {
@@ -190,22 +118,18 @@ func (l *issueList) addReturned(r *Region, whyOut string) {
 			impact.Runbook += "#when-to-use---disks-lost"
 		}
 	}
-	l.addImpact(rank, impact, action, "region %s has returned, and %d of its slots are still failed over%s", r.Region, cmp.Or(r.Away, r.Lost), whyOut).about(partRecovery, r.Region)
+	l.addImpact(rank, impact, action, "region %s %s, and %d of its slots are still failed over", r.Region, state, cmp.Or(r.Away, r.Lost)).about(partRecovery, r.Region)
+}
+
+// hasFailingServer considers the stores and participants that payments need.
+func (r *Region) hasFailingServer() bool { return slices.ContainsFunc(r.Components, isFailingServer) }
+
+func isFailingServer(c health.Component) bool {
+	return !c.Up && c.Critical && c.Reason != health.Starting && slices.Contains([]health.Kind{health.Etcd, health.Journal, health.Participant}, c.Kind)
 }
 
 func disksLostNote(region string) string {
 	return "add --disks-lost --confirm-region " + region + " only if it runs on restored or empty stores and its original disks are gone"
-}
-
-// memberWarnings returns a warning for each arbiter member that this process cannot use.
-func (s Monitor) memberWarnings(ctx context.Context) (checks []Check) {
-	members := s.Arbiter.CheckMembers(ctx)
-	for _, name := range slices.Sorted(maps.Keys(members)) {
-		if c := health.Observed(health.ArbiterMember, "", name, members[name]); !c.Up {
-			checks = append(checks, Check{Name: c.String(), OK: true, Warning: true, Text: c.Cause + ". " + c.Effect})
-		}
-	}
-	return checks
 }
 
 // addFailovers completes the regions with their at-risk policies and the slots that have not failed back.

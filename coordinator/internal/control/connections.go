@@ -2,7 +2,6 @@ package control
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -44,15 +43,13 @@ func (v viewpoint) failureOf(target health.Target) health.Connection {
 	return health.Connection{}
 }
 
-const onlySome = "cannot use it, so check the settings and the network there"
-
-// withScope says so if a failing component works for some of the region's coordinators.
-func (r *Region) withScope(c health.Component) health.Component {
+// onlyFailingFor names the coordinators that cannot use a failing component, or returns "" if none of the region's can.
+func (r *Region) onlyFailingFor(c health.Component) string {
 	failing, longest := r.failuresOf(health.Target{Kind: c.Kind, Region: c.Region, Name: c.Name})
-	if !c.Up && len(failing) < len(r.viewpoints) && millis(longest.ForMillis) >= lastingAfter {
-		c.Cause = fmt.Sprintf("only %s %s: %s", r.nameOf(failing), onlySome, c.Cause)
+	if len(failing) < len(r.viewpoints) && millis(longest.ForMillis) >= lastingAfter {
+		return r.nameOf(failing)
 	}
-	return c
+	return ""
 }
 
 // nameOf names some of the region's coordinators.
@@ -167,14 +164,11 @@ func (l *issueList) addSlowJournal(r *Region) {
 
 var verifyAfterRepair = Action{Kind: VerifyRegions, Note: "after you have repaired the cause"}
 
-// noAnswer is in the summary of every issue whose probe has timed out.
-const noAnswer = "no answer"
-
-// inWords explains a cause that ends in a bare timeout.
+// inWords rewords a cause that ends in a bare timeout, for display only.
 func inWords(cause string) string {
 	for _, timeout := range []string{"context deadline exceeded", "i/o timeout"} {
 		if rest, hasTimedOut := strings.CutSuffix(cause, timeout); hasTimedOut {
-			return rest + noAnswer + " in time, so it is frozen, overloaded or cut off"
+			return rest + "no answer in time, so it is frozen, overloaded or cut off"
 		}
 	}
 	return cause

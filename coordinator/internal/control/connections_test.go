@@ -90,7 +90,7 @@ func TestAFailoverExplainsFailuresOnlyForAWhile(t *testing.T) {
 		status.Regions[0].Status.NowMillis = nowMillis
 		status.Regions[1] = Region{Region: "west", Lost: 512}
 		roster := survival.Roster{Regions: map[string]survival.Member{"east": {State: survival.Current}, "west": {LeftMillis: 1}}}
-		status.Survival = &Survival{Regions: map[string]string{"west": "out"}, roster: roster}
+		status.Survival = &Survival{Regions: map[string]string{"west": "out"}, view: survival.View{Roster: roster, Owners: &slot.Map{}}}
 		if got := status.listIssues(&slot.Map{})[0]; got.Part.Kind != want {
 			t.Errorf("after %d ms, the headline is %q", nowMillis, got.Summary)
 		}

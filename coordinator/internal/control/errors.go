@@ -119,6 +119,9 @@ const (
 	ConfirmMoved ActionKind = "confirm_moved"
 	LiftBound    ActionKind = "lift_bound"
 	TakeOver     ActionKind = "take_over"
+	// These end an operator's intention under --survive region.
+	ReturnRegion ActionKind = "return_region"
+	AutomationOn ActionKind = "automation_on"
 	// Force means to repeat the request with its force option.
 	Force ActionKind = "force"
 	// Repeat means to send the same request again.

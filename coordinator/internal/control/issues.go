@@ -11,6 +11,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/internal/health"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/text"
 	"github.com/lockstep-tx/lockstep/region/replica"
+	"github.com/lockstep-tx/lockstep/region/storecheck"
 )
 
 // Issue is a condition that needs an operator.
@@ -30,7 +31,20 @@ type Issue struct {
 	FailingMillis int64 `json:"failing_ms,omitempty"`
 	// Clients says how many requests are affected. Only the first issue has it.
 	Clients string `json:"clients,omitempty"`
+	// Reason is the type of a server's failure.
+	Reason health.Reason `json:"reason,omitempty"`
+	// Shared means that other servers of its region fail with this one, so that the fault is probably in none of them.
+	Shared bool `json:"shared,omitempty"`
+	// Planned means that it is an operator's intention, and no fault.
+	Planned bool `json:"planned,omitempty"`
 
+	// needsOnlyRepair marks a region's server that needs no command of Lockstep. failsOnlySome means that some coordinators can use it.
+	needsOnlyRepair, failsOnlySome bool
+	// hasLostData marks a database that is older than it was.
+	hasLostData    bool
+	isLostMajority bool
+	// These describe a planned issue. isEmptied means that its region has no slots.
+	isEmptied, endsProtection bool
 	// hasEnded means that the issue only counts recent failures.
 	hasEnded bool
 	// slowsPayments marks a warning that can explain failing requests. justFailedOver does so only for recent failures.
@@ -55,6 +69,7 @@ const (
 	rankStuck
 	rankRedundancy
 	rankDrift
+	rankPlanned
 	rankCount
 )
 
@@ -77,20 +92,42 @@ func (i *Issue) between(kind health.Kind, from, to string) {
 	i.Part = Part{Kind: kind, From: from, Region: to}
 }
 
-func (l *issueList) addFailing(rank int, c health.Component, action Action) {
-	if c.Up {
-		return
-	}
+// addFailing is for a component that is down.
+func (l *issueList) addFailing(rank int, c health.Component, action Action) *Issue {
 	state := "failing"
-	if c.Cause == health.ErrStarting.Error() {
+	if c.Reason == health.Starting {
 		state, c.Effect, c.Critical = "not in use yet", "", false
-	}
-	if c.Kind == health.Etcd && strings.Contains(c.Cause, "space exceeded") {
-		c.Runbook = "runbooks/etcd-full.md"
 	}
 	issue := l.addImpact(rank, c.Impact, action, "%s is %s: %s", c, state, text.ShortenCause(inWords(text.WithoutJSON(c.Cause)), 400))
 	issue.Part = Part{Kind: c.Kind, Region: c.Region, Name: c.Name}
 	issue.FailingMillis = c.FailingMillis
+	issue.Reason = c.Reason
+	return issue
+}
+
+// addServer is addFailing for one of a region's stores or participants.
+func (l *issueList) addServer(rank int, r *Region, c health.Component, action Action) {
+	switch isEmptied := r.Away+r.Lost > 0 && r.owned() == 0; {
+	case r.Maintenance:
+		c.Effect, c.Critical = "", false
+	case isEmptied && c.Kind == health.Participant && c.Critical:
+		c.Effect = "The other regions serve its replicated accounts. Its replicas fall behind, and requests that are still sent to it may fail."
+	case isEmptied && c.Kind != health.Participant:
+		c.Effect, c.Critical = "The region has no slots, so only its recovery waits.", false
+	}
+	if c.Reason == health.LostRows && r.survival.isUnattended() && r.survival.view.Roster.IsOut(r.Region) {
+		c.Runbook = survivalRunbook
+		c.Effect, action = r.survival.adviseRejoin(r.Region)
+	}
+	scope := r.onlyFailingFor(c)
+	if scope != "" {
+		c.Cause = fmt.Sprintf("only %s cannot use it, so check the settings and the network there: %s", scope, c.Cause)
+	}
+	issue := l.addFailing(rank, c, action)
+	issue.failsOnlySome = scope != ""
+	issue.hasLostData = c.Reason == health.LostRows || c.Store == string(storecheck.Behind)
+	needsCommand := c.Store != "" || c.Confined != "" || c.FenceAhead || issue.hasLostData
+	issue.needsOnlyRepair = !needsCommand && c.Reason != health.Starting
 }
 
 // issues lists what needs an operator. operation describes the operation in progress, if any. more adds further issues.
@@ -98,7 +135,7 @@ func issues(regions []Region, operation string, drift DriftStatus, more ...func(
 	var list issueList
 	lost := failedOverRegions(regions)
 	for i := range regions {
-		list.addRefused(&regions[i])
+		list.addRefusedStores(&regions[i])
 		switch r := &regions[i]; {
 		case r.Status != nil:
 			list.addRegion(r, lost)
@@ -108,6 +145,8 @@ func issues(regions []Region, operation string, drift DriftStatus, more ...func(
 			list.addLinks(r, regions, lost)
 			list.addConnections(r, regions)
 		case len(r.Refused) > 0:
+		case r.Maintenance && !r.failedOver():
+			list.addSilent(r, regions, health.Impact{Runbook: survivalRunbook}, Action{Kind: CheckRegion, Region: r.Region}, "does not answer")
 		case !r.failedOver(): // Otherwise the next steps are in the region that took its slots.
 			list.addUnreachable(r, regions)
 		}
@@ -140,29 +179,54 @@ func issues(regions []Region, operation string, drift DriftStatus, more ...func(
 func (l *issueList) addUnreachable(r *Region, regions []Region) {
 	impact := health.Impacts[health.Region]
 	impact.Effect = strings.TrimSpace(impact.Effect + " " + r.remnants)
-	survivor := slices.IndexFunc(regions, func(other Region) bool { return other.Status != nil })
 	action := Action{Kind: CheckRegion, Region: r.Region}
-	if r.owned() > 0 && survivor >= 0 {
-		action = Action{Kind: WatchRegion, From: r.Region, To: regions[survivor].Region}
+	switch survivor := firstAnswering(regions); {
+	case r.owned() == 0 || survivor == nil:
+	case r.survival.isUnattended():
+		impact, action = r.survival.adviseFailover()
+		impact.Critical = true
+	default:
+		action = Action{Kind: WatchRegion, From: r.Region, To: survivor.Region}
 	}
-	issue := l.addImpact(rankStopped, impact, action, "region %s does not answer: %s", r.Region, r.whySilent())
-	issue.about(health.Region, r.Region)
-	if survivor < 0 || r.Rejects {
-		return
-	}
-	if origin := originOf(regions[survivor].Status, r.Region); origin != nil && origin.HeardMillis >= 0 {
-		issue.FailingMillis = max(1, origin.HeardMillis)
-	}
+	l.addSilent(r, regions, impact, action, "does not answer")
 }
+
+// firstAnswering returns nil if no region answers.
+func firstAnswering(regions []Region) *Region {
+	if at := slices.IndexFunc(regions, func(r Region) bool { return r.Status != nil }); at >= 0 {
+		return &regions[at]
+	}
+	return nil
+}
+
+// addSilent adds a region that does not answer, dated by its last heartbeat.
+func (l *issueList) addSilent(r *Region, regions []Region, impact health.Impact, action Action, state string) *Issue {
+	issue := l.addImpact(rankStopped, impact, action, "region %s %s: %s", r.Region, state, r.whySilent())
+	issue.about(health.Region, r.Region)
+	issue.Reason = r.silenceReason
+	if survivor := firstAnswering(regions); survivor != nil && !r.Rejects {
+		if origin := originOf(survivor.Status, r.Region); origin != nil && origin.HeardMillis >= 0 {
+			issue.FailingMillis = max(1, origin.HeardMillis)
+		}
+	}
+	return issue
+}
+
+const unrecoveredSlots = "%d slots that %s took in a failover have not recovered"
 
 func (l *issueList) addRegion(r *Region, lost map[string]int) {
 	if r.Error != "" {
-		l.addImpact(rankStopped, health.Impacts[health.Coordinator], Action{Kind: ShowDetails}, "some coordinators in %s do not answer (%s): %s", r.Region, r.State, r.whySilent()).about(health.Coordinator, r.Region)
+		issue := l.addImpact(rankStopped, health.Impacts[health.Coordinator], Action{Kind: ShowDetails}, "some coordinators in %s do not answer (%s): %s", r.Region, r.State, r.whySilent())
+		issue.about(health.Coordinator, r.Region)
+		issue.Reason = r.silenceReason
 	}
 	if diverged := r.Status.Diverged; len(diverged) > 0 {
 		l.add(rankStopped, "runbooks/divergence.md", Action{Kind: ListDivergence}, "%d transactions of %s must be posted: %s", len(diverged), r.Region, text.Shorten(diverged[0].Why, 200)).about(partDivergence, r.Region)
+	} else if r.Forced > 0 && r.survival.isUnattended() {
+		impact, action := r.survival.adviseFailover()
+		l.addImpact(rankRecovery, impact, action, unrecoveredSlots, r.Forced, r.Region).about(partRecovery, r.Region)
 	} else if r.Forced > 0 {
-		l.add(rankRecovery, "runbooks/region-lost.md", Action{Kind: ListInDoubt, Region: r.Region}, "%d slots that %s took in a failover have not recovered", r.Forced, r.Region).about(partRecovery, r.Region)
+		l.add(rankRecovery, "runbooks/region-lost.md", Action{Kind: ListInDoubt, Region: r.Region}, unrecoveredSlots, r.Forced, r.Region).about(partRecovery, r.Region)
 	}
 	if broken := slices.Sorted(maps.Keys(r.Status.Unpublishable)); len(broken) > 0 {
 		l.add(rankStopped, "runbooks/slot-stopped.md", Action{Kind: ScanDrift}, "slot %d of %s does not replicate: %s", broken[0], r.Region, text.Shorten(r.Status.Unpublishable[broken[0]], 200)).about(partStoppedSlot, r.Region)
@@ -190,13 +254,10 @@ func firstStop(origin *replica.OriginStatus, failedOver bool) *replica.SlotStop 
 }
 
 func (l *issueList) addAccounts(r *Region) {
-	for _, c := range health.Dependencies(r.Region, r.Status.Unhealthy()) {
-		if r.Away+r.Lost > 0 && r.owned() == 0 {
-			c.Effect = "The region has no slots, so only its recovery waits."
-			c.Critical = false
+	for _, c := range health.Dependencies(r.Region, r.Status.FailedComponents(r.Region)) {
+		if !c.Up {
+			l.addServer(rankAccounts, r, c, Action{Kind: VerifyRegions, Note: "after you have repaired that server"})
 		}
-		c.FailingMillis = r.Status.FailingMillis[strings.TrimSpace(string(c.Kind)+" "+c.Name)]
-		l.addFailing(rankAccounts, r.withScope(c), Action{Kind: VerifyRegions, Note: "after you have repaired that server"})
 	}
 	if reason := r.Status.ApplyStuck; reason != "" {
 		impact, action := health.Impact{Runbook: "runbooks/handover-stuck.md"}, Action{Kind: ListParticipants}

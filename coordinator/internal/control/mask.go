@@ -68,11 +68,16 @@ func MaskStatus(status *Status) {
 		}
 		if status.Regions[i].BlockedError = access.MaskURLs(r.BlockedError); r.Status != nil {
 			r.Status.ApplyStuck = access.MaskURLs(r.Status.ApplyStuck)
+			for k, c := range r.Status.Failures {
+				r.Status.Failures[k].Cause = access.MaskURLs(c.Cause)
+			}
 			for k, tx := range r.Status.Stuck.Oldest {
 				r.Status.Stuck.Oldest[k].Error = access.MaskURLs(tx.Error)
 			}
 		}
 	}
+	status.Verdict.Advice = access.MaskURLs(status.Verdict.Advice)
+	status.Verdict.Protection = access.MaskURLs(status.Verdict.Protection)
 	for i, issue := range status.Issues {
 		status.Issues[i].Summary = access.MaskURLs(issue.Summary)
 	}

@@ -10,8 +10,12 @@ import (
 // operationIdleMax is how long a running operation may go without progress before it counts as interrupted.
 const operationIdleMax = 30 * time.Second
 
-// NeedsAction returns the issues, without that of an operation that is making progress.
+// NeedsAction returns the issues, without the planned ones and that of an operation that is making progress.
 func (s *Status) NeedsAction(now time.Time) []Issue {
+	return slices.DeleteFunc(slices.Clone(s.withoutProgress(now)), func(i Issue) bool { return i.Planned })
+}
+
+func (s *Status) withoutProgress(now time.Time) []Issue {
 	run := s.Operation
 	if run == nil || run.Status != failover.Running {
 		return s.Issues

@@ -44,6 +44,7 @@ func (l *issueList) addPaths(regions []Region) {
 		return cmp.Or(slices.Index(layers, health.Kind(a.Kind))-slices.Index(layers, health.Kind(b.Kind)), evidenceOf(b)-evidenceOf(a))
 	})
 	impact := health.Impact{Runbook: pathRunbook, Critical: true}
+	l.addLossyLinks(failing, regions)
 	hasCause := slices.ContainsFunc(slices.Concat(l[:]...), func(i Issue) bool { return i.mayFailPayments() })
 	if len(failing) > 0 && !hasCause && !knowsItsCause(failing[0]) && !l.addSlowest(regions) {
 		impact.Effect = unexplained + commonCallee(failing)
@@ -61,6 +62,33 @@ func (l *issueList) addPaths(regions []Region) {
 		impact.Effect = "" // The first issue says it for all.
 	}
 	l.addWaits(regions)
+}
+
+// addLossyLinks blames the link for calls that fail between two regions, if the participant serves its own region well.
+func (l *issueList) addLossyLinks(failing []paths.Path, regions []Region) {
+	for _, path := range failing {
+		isCrossing := path.Kind == paths.Calls && path.Entry != path.Home && path.Failed > 0
+		if !isCrossing || failuresHaveEnded(path) || !worksAtHome(path, regions) {
+			continue
+		}
+		impact := health.Impact{Runbook: "runbooks/link-down.md", Effect: "Payments that need both regions fail or wait. Check the network of each for packet loss, and the load of " + path.Entry + "."}
+		issue := l.addImpact(rankLink, impact, verifyAfterRepair, "the link between %s and %s loses or delays calls: %d of %d to participant %s failed or stalled, while its own region's calls succeed",
+			path.Entry, path.Home, path.Failed, path.Failed+path.Succeeded, text.Escape(path.Participant))
+		issue.between(partLink, path.Entry, path.Home)
+		issue.FailingMillis = path.FailingMillis
+	}
+}
+
+// linkFactor is how much more often calls must fail between two regions than within one. A faulty account fails for every caller.
+const linkFactor = 10
+
+func worksAtHome(path paths.Path, regions []Region) bool {
+	local := paths.Key{Kind: paths.Calls, Entry: path.Home, Home: path.Home, Participant: path.Participant}
+	share := func(p paths.Path) float64 { return float64(p.Failed) / float64(p.Failed+p.Succeeded) }
+	works := func(p paths.Path) bool {
+		return p.Key == local && p.Succeeded > 0 && p.Problem(paths.Linger) == "" && linkFactor*share(p) < share(path)
+	}
+	return slices.ContainsFunc(regions, func(r Region) bool { return r.Status != nil && slices.ContainsFunc(r.Status.Paths, works) })
 }
 
 // knowsItsCause reports whether a service says why it cannot serve its clients.

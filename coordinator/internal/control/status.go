@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net/http"
 	"slices"
 	"strings"
 	"sync"
@@ -25,6 +26,8 @@ import (
 
 // Status is the state of a deployment.
 type Status struct {
+	// Verdict sums up the other fields. Older releases omit it.
+	Verdict Verdict  `json:"verdict,omitzero"`
 	Regions []Region `json:"regions"`
 	// Owners names the owner of each slot.
 	Owners []string `json:"owners"`
@@ -33,6 +36,8 @@ type Status struct {
 	Drift     DriftStatus   `json:"drift"`
 	// Arbiter has the arbiter and its members. If the first is down, only Regions, Survival and Issues are also set.
 	Arbiter []health.Component `json:"arbiter,omitempty"`
+	// ArbiterUnread means that the arbiter is down only for the reader of this status, and that the coordinators reach a majority.
+	ArbiterUnread bool `json:"arbiter_unread,omitempty"`
 	// Survival is set with --survive region.
 	Survival *Survival `json:"survival,omitempty"`
 	// Issues lists the conditions that need an operator, most urgent first. Each cause precedes its consequences.
@@ -62,6 +67,12 @@ type Region struct {
 	// distress is the last message of a coordinator that does not answer.
 	distress   string
 	viewpoints []viewpoint
+	// silenceReason is health.Starting if the coordinators without a status run, and answer that they are not ready.
+	silenceReason health.Reason
+	// withoutEtcd counts the coordinators that answer, and cannot use their etcd.
+	withoutEtcd int
+	// survival is Status.Survival, which decides the advice.
+	survival *Survival
 	// Components has its coordinators and, if one answers, its stores and participants.
 	Components []health.Component `json:"components,omitempty"`
 	// AtRisk has the policies of the accounts that were failed over from it.
@@ -74,6 +85,8 @@ type Region struct {
 	Clients ClientOutcomes `json:"clients,omitzero"`
 	// Rejects means that a coordinator runs but refuses the caller's credentials.
 	Rejects bool `json:"rejects,omitempty"`
+	// Maintenance means that a drain has emptied it, so that its servers may stop.
+	Maintenance bool `json:"maintenance,omitempty"`
 }
 
 func (r *Region) owned() int {
@@ -105,9 +118,25 @@ func (r *Region) Exposed() uint64 {
 
 // Status asks the arbiter, every coordinator and every participant.
 func (s Monitor) Status(ctx context.Context) (*Status, error) {
+	status, err := s.readStatus(ctx)
+	if err == nil {
+		return status, nil
+	}
+	partial, err := s.StatusWithoutArbiter(ctx, err)
+	if err != nil || !partial.ArbiterUnread {
+		return partial, err
+	}
+	// The first read may have gone to the one member that hangs.
+	if status, err = s.readStatus(ctx); isArbiterOutage(err) {
+		return partial, nil
+	}
+	return status, err
+}
+
+func (s Monitor) readStatus(ctx context.Context) (*Status, error) {
 	regions, owners, err := s.regions(ctx)
 	if err != nil {
-		return s.StatusWithoutArbiter(ctx, err)
+		return nil, err
 	}
 	if err := s.addRefused(ctx, regions); err != nil {
 		return nil, err
@@ -134,12 +163,23 @@ func (s Monitor) Status(ctx context.Context) (*Status, error) {
 		return nil, err
 	}
 	out.Drift.holdBack(regions)
-	out.Issues = out.listIssues(owners)
-	out.addClients()
+	out.conclude(owners)
 	return out, nil
 }
 
+// conclude derives the issues and the verdict from what was read.
+func (status *Status) conclude(owners *slot.Map) {
+	status.Issues = status.listIssues(owners)
+	status.addClients()
+	status.Verdict = VerdictOf(status, time.Now())
+}
+
 func (status *Status) listIssues(owners *slot.Map) []Issue {
+	for i := range status.Regions {
+		r := &status.Regions[i]
+		r.survival = status.Survival
+		r.Maintenance = status.Survival.isDrained(r.Region) && r.owned() == 0
+	}
 	var operation string
 	if !status.hasAutomaticOperation() {
 		operation = progressText(status.Operation, owners)
@@ -214,6 +254,9 @@ func mergeStatuses(name string, results []adminclient.CoordinatorStatus) Region 
 			continue
 		}
 		r.viewpoints = append(r.viewpoints, viewpoint{text.Host(results[i].Address), results[i].Status.ArbiterMillis, results[i].Status.Connections})
+		if results[i].Status.Failing[string(health.Etcd)] != "" {
+			r.withoutEtcd++
+		}
 		r.merge(&results[i].Status)
 		r.Coordinators = append(r.Coordinators, results[i].Coordinator)
 	}
@@ -224,6 +267,9 @@ func mergeStatuses(name string, results []adminclient.CoordinatorStatus) Region 
 		r.State = "up"
 	default:
 		r.Error, r.Rejects = errors.Join(errs...).Error(), slices.ContainsFunc(errs, adminclient.Rejected)
+		if !slices.ContainsFunc(errs, func(err error) bool { return !adminclient.HasStatus(err, http.StatusServiceUnavailable) }) {
+			r.silenceReason = health.Starting
+		}
 		if r.Status != nil {
 			r.State = fmt.Sprintf("up %d/%d", len(r.Coordinators), len(results))
 		}
@@ -238,6 +284,7 @@ func (r *Region) merge(st *adminclient.RegionStatus) {
 		return
 	}
 	sum := r.Status
+	sum.Failures = mergeFailures(sum.FailedComponents(r.Region), st.FailedComponents(r.Region))
 	sum.Open += st.Open
 	sum.Unpublished += st.Unpublished
 	sum.Returning = max(sum.Returning, st.Returning)
@@ -278,6 +325,18 @@ func (r *Region) merge(st *adminclient.RegionStatus) {
 			ours.Foreign += theirs.Foreign
 		}
 	}
+}
+
+// mergeFailures keeps the longest failure of each dependency.
+func mergeFailures(all, more []health.Component) []health.Component {
+	for _, c := range more {
+		if at := slices.IndexFunc(all, func(other health.Component) bool { return other.Key() == c.Key() }); at < 0 {
+			all = append(all, c)
+		} else if c.FailingMillis >= all[at].FailingMillis {
+			all[at] = c
+		}
+	}
+	return all
 }
 
 func put[K comparable, V any](m *map[K]V, key K, value V) {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
@@ -24,8 +25,13 @@ type Survival struct {
 	Problems []string `json:"problems,omitempty"`
 	// Pinned lists the participants whose accounts are unavailable with their region.
 	Pinned []string `json:"pinned,omitempty"`
+	// AutomationOff, Drains and Leaving are the operators' intentions. Leaving lists the regions that stop with --drain-on-stop.
+	AutomationOff bool                        `json:"automation_off,omitempty"`
+	Drains        map[string]survival.Drained `json:"drains,omitempty"`
+	Leaving       []string                    `json:"leaving,omitempty"`
 
-	roster survival.Roster
+	// view is what a watcher would know after one reading.
+	view survival.View
 }
 
 // Unreachable returns the other regions of which no coordinator answers, not even with an error.
@@ -48,34 +54,20 @@ func (s Monitor) addSurvival(ctx context.Context, status *Status, owners *slot.M
 	defer cancel()
 	reports, reportsErr := s.Arbiter.Reports(ctx, nil)
 	roster, _, rosterErr := s.Arbiter.Roster(ctx)
+	var intentions survival.Intentions
+	_, intentionsErr := s.Arbiter.GetJSON(ctx, survival.Table, survival.IntentionsKey, &intentions)
 	policy, policyErr := s.Policy(ctx)
 	table, tableErr := registry.Load(ctx, s.Arbiter)
 	voters, votersErr := s.Arbiter.Voters(ctx)
-	if err := errors.Join(reportsErr, rosterErr, policyErr, tableErr, votersErr); err != nil {
+	if err := errors.Join(reportsErr, rosterErr, intentionsErr, policyErr, tableErr, votersErr); err != nil {
 		return fail(Unavailable, checkArbiter, "%w", err)
 	}
-	found := &Survival{Regions: map[string]string{}, roster: roster}
-	var names []string
-	for _, r := range status.Regions {
-		names = append(names, r.Region)
-		if roster.Phase == survival.On {
-			found.Regions[r.Region] = roster.Regions[r.Region].State.String()
-		}
-		if r.Status == nil { // One reading cannot show that a report is old.
-			reports = slices.DeleteFunc(reports, func(report survival.Report) bool { return report.Region == r.Region })
-		}
-	}
-	for _, report := range reports {
-		if report.Problem != "" && !report.Stopping {
-			found.Problems = append(found.Problems, report.Problem)
-		}
-	}
+	found := survivalOf(status.Regions, survival.View{Roster: roster, Owners: owners, Intentions: intentions}, reports)
 	for _, p := range table.All() {
 		if p.EffectivePlacement() == registry.Pinned {
 			found.Pinned = append(found.Pinned, p.Name)
 		}
 	}
-	found.Why = survival.Obstacle(roster, owners, new(survival.Detector).Observe("", names, reports, 0))
 	switch down := slices.IndexFunc(status.Arbiter, func(c health.Component) bool { return !c.Up }); {
 	case found.Why != "":
 	case down >= 0:
@@ -90,13 +82,47 @@ func (s Monitor) addSurvival(ctx context.Context, status *Status, owners *slot.M
 	return nil
 }
 
+// survivalOf judges the regions and the intentions, but not the arbiter. It completes the view with the reports.
+func survivalOf(regions []Region, view survival.View, reports []survival.Report) *Survival {
+	found := &Survival{Regions: map[string]string{}, AutomationOff: view.Intentions.AutomationOff, Drains: view.Intentions.Drains}
+	var names []string
+	for _, r := range regions {
+		names = append(names, r.Region)
+		if view.Roster.Phase == survival.On {
+			found.Regions[r.Region] = view.Roster.Regions[r.Region].State.String()
+		}
+		if new(survival.Detector).Observe("", []string{r.Region}, reports, 0)[0].Leaving {
+			found.Leaving = append(found.Leaving, r.Region)
+		}
+		if r.Status == nil && !r.Rejects { // One reading cannot show that a report is old.
+			reports = slices.DeleteFunc(reports, func(report survival.Report) bool { return report.Region == r.Region })
+		}
+	}
+	for _, report := range reports {
+		if report.Problem != "" && !report.Stopping {
+			found.Problems = append(found.Problems, report.Problem)
+		}
+	}
+	view.Regions = new(survival.Detector).Observe("", names, reports, 0)
+	found.view = view
+	found.Why = survival.Obstacle(view.Roster, view.Owners, view.Regions)
+	if found.AutomationOff {
+		found.Why = strings.TrimSuffix("the automation is off, so a failover would need an operator; "+found.Why, "; ")
+	}
+	return found
+}
+
 func (status *Status) wantsSurvival() bool {
 	return slices.ContainsFunc(status.Regions, func(r Region) bool { return r.Status != nil && r.Status.WantsSurvival })
 }
 
 // addSurvivalWithoutArbiter follows addComponents.
 func (status *Status) addSurvivalWithoutArbiter() {
-	if status.wantsSurvival() {
+	switch {
+	case !status.wantsSurvival():
+	case status.ArbiterUnread:
+		status.Survival = &Survival{Why: "that is unknown, because the arbiter could not be read from here"}
+	default:
 		status.Survival = &Survival{Why: "no majority of the arbiter answers"}
 		status.Arbiter[0].Effect = "With --survive region, every payment gets 503 until a majority runs. Payments then resume automatically."
 	}

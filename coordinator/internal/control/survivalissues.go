@@ -1,14 +1,15 @@
 package control
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/lockstep-tx/lockstep/coordinator/internal/health"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/paths"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/text"
 	"github.com/lockstep-tx/lockstep/region/failover"
-	"github.com/lockstep-tx/lockstep/region/slot"
 	"github.com/lockstep-tx/lockstep/region/survival"
 )
 
@@ -22,48 +23,54 @@ func (status *Status) addSurvivalIssues(l *issueList) {
 	if s == nil {
 		return
 	}
-	if failed := status.lastCurrentRegions(); len(failed) > 0 {
-		l.addLastCurrent(failed)
-	}
 	if s.isUnattended() {
-		s.withdrawManualSteps(l)
+		status.addNoCurrentRegion(l)
 		status.addFailedOver(l)
 	}
+	status.addIntentions(l)
 	if status.hasAutomaticOperation() {
 		l.add(rankOperation, survivalRunbook, Action{Kind: ShowStatus}, "%s is in progress, and the coordinators drive it", Describe(status.Operation)).about(partOperation, "")
 	}
 	for _, problem := range s.Problems {
 		l.add(rankOperation, survivalRunbook, Action{Kind: ShowStatus}, "an automatic step has failed, and is retried: %s", problem).about(partRecovery, "")
 	}
-	if !s.Survives {
-		l.add(rankRedundancy, survivalRunbook, Action{Kind: ShowStatus}, "the deployment would not survive the loss of a region: %s", s.Why).about(partSurvival, "")
+	if !s.Survives && !status.ArbiterUnread {
+		action := Action{Kind: ShowStatus}
+		if s.AutomationOff {
+			action.Kind = AutomationOn
+		}
+		l.add(rankRedundancy, survivalRunbook, action, "the deployment would not survive the loss of a region: %s", s.Why).about(partSurvival, "")
 	}
 }
 
 // addFailedOver names the cause of a failover that no operator has seen.
 func (status *Status) addFailedOver(l *issueList) {
-	impact := health.Impact{Effect: "The other regions serve its accounts. It rejoins automatically once it runs.", Runbook: survivalRunbook}
 	for _, r := range status.Regions {
-		if r.Status == nil && len(r.Refused) == 0 && r.failedOver() {
-			issue := l.addImpact(rankStopped, impact, Action{Kind: CheckRegion, Region: r.Region}, "region %s was failed over, and does not answer: %s", r.Region, r.whySilent())
-			issue.about(health.Region, r.Region)
-			issue.justFailedOver = status.hasJustLeft(r.Region)
+		if r.Status != nil || len(r.Refused) > 0 || !r.failedOver() {
+			continue
 		}
+		rejoin := "It rejoins automatically once it runs." + status.Survival.relapseOf(r.Region)
+		if status.Survival.AutomationOff || status.Survival.Drains[r.Region].KeepOut {
+			rejoin, _ = status.Survival.adviseRejoin(r.Region)
+		}
+		impact := health.Impact{Effect: "The other regions serve its accounts. " + rejoin, Runbook: survivalRunbook}
+		issue := l.addSilent(&r, status.Regions, impact, Action{Kind: CheckRegion, Region: r.Region}, "was failed over, and does not answer")
+		issue.justFailedOver = status.hasJustLeft(r.Region)
 	}
 }
 
 // hasJustLeft uses a survivor's clock, because one of those has dated the failover.
 func (status *Status) hasJustLeft(region string) bool {
-	left := status.Survival.roster.Regions[region].LeftMillis
+	left := status.Survival.view.Roster.Regions[region].LeftMillis
 	return left > 0 && slices.ContainsFunc(status.Regions, func(r Region) bool { return r.Status != nil && millis(r.Status.NowMillis-left) < paths.Window })
 }
 
 // whyOut returns a clause with the reason for a region's automatic failover, or "".
 func (s *Survival) whyOut(region string) string {
-	if s == nil || s.roster.Regions[region].Why == "" {
+	if s == nil || s.view.Roster.Regions[region].Why == "" {
 		return ""
 	}
-	return "; the cause at the time: " + s.roster.Regions[region].Why
+	return "; the cause at the time: " + s.view.Roster.Regions[region].Why
 }
 
 func (status *Status) hasAutomaticOperation() bool {
@@ -71,67 +78,69 @@ func (status *Status) hasAutomaticOperation() bool {
 	return status.Survival.isUnattended() && run != nil && run.Status == failover.Running && strings.HasPrefix(run.Plan.Why, unattendedReason)
 }
 
-// withdrawManualSteps replaces the advice to do by hand what the coordinators are doing.
-func (s *Survival) withdrawManualSteps(l *issueList) {
-	for rank := range l {
-		for i := range l[rank] {
-			issue := &l[rank][i]
-			switch issue.Action.Kind {
-			case RecoverRegion:
-				if !issue.Critical { // Otherwise its stores are refused while it still has slots.
-					issue.Effect = s.nextStepOf(issue.Action.Region)
-				}
-			case VerifyRegions:
-				isLostRows := issue.Part.Kind == health.Journal && issue.Part.Name == "rows"
-				if !isLostRows || !s.roster.IsOut(issue.Part.Region) {
-					continue
-				}
-				issue.Effect = s.nextStepOf(issue.Part.Region)
-			case WatchRegion, ListInDoubt:
-				issue.Effect = "While another region is current, the coordinators fail over, recover and fail back automatically."
-			default:
-				continue
-			}
-			issue.Action = Action{Kind: ShowStatus}
-			issue.Runbook = survivalRunbook
-		}
+// adviseFailover is for slots that await a failover or its recovery.
+func (s *Survival) adviseFailover() (health.Impact, Action) {
+	if s.AutomationOff {
+		return health.Impact{Effect: "The automation is off, so no region is failed over or recovered.", Runbook: survivalRunbook}, Action{Kind: AutomationOn}
 	}
+	effect := "While another region is current, the coordinators fail over, recover and fail back automatically."
+	return health.Impact{Effect: effect, Runbook: survivalRunbook}, Action{Kind: ShowStatus}
 }
 
-func (s *Survival) nextStepOf(region string) string {
-	switch m := s.roster.Regions[region]; {
-	case m.State != survival.Current:
-		return "A current region recovers it automatically once its servers and links work. It is listed as out until then."
+// adviseRejoin says what a region that was failed over waits for.
+func (s *Survival) adviseRejoin(region string) (effect string, _ Action) {
+	m := s.view.Roster.Regions[region]
+	drain, isDrained := s.Drains[region]
+	switch isCurrent := m.State == survival.Current; {
+	case drain.KeepOut || isDrained && isCurrent:
+		return "It is drained, so it gets no slots until you return it.", Action{Kind: ReturnRegion, Region: region}
+	case s.AutomationOff:
+		return "The automation is off, so it is neither recovered nor given its slots.", Action{Kind: AutomationOn}
+	case !isCurrent:
+		effect = "A current region recovers it automatically once its servers and links work. It is listed as out until then." + s.relapseOf(region)
 	case m.Failovers > 1:
-		return fmt.Sprintf("It has been failed over %d times, so it must stay healthy for at least %.0f minutes before its slots return automatically.",
+		effect = fmt.Sprintf("It has been failed over %d times, so it must stay healthy for at least %.0f minutes before its slots return automatically.",
 			m.Failovers, survival.FailbackWait(m, 0).Minutes())
+	default:
+		effect = "Its slots return automatically once it has been healthy for --failback-after, and every region has recovered."
 	}
-	return "Its slots return automatically once it has been healthy for --failback-after, and every region has recovered."
+	return effect, Action{Kind: ShowStatus}
 }
 
-// lastCurrentRegions returns the current regions if none of them answers, and no other is ready to be promoted.
-func (status *Status) lastCurrentRegions() (failed []string) {
-	isMidFailover := slices.ContainsFunc(status.Regions, func(r Region) bool { return r.Slots[slot.Taken] > 0 })
-	for _, r := range status.Regions {
-		m := status.Survival.roster.Regions[r.Region]
-		isCurrent := m.State == survival.Current
-		lacksServer := slices.ContainsFunc(r.Components, func(c health.Component) bool {
-			return !c.Up && c.Kind != health.Coordinator && c.Kind != health.Kafka
-		})
-		mayBePromoted := m.Covered && !lacksServer && !isMidFailover
-		if isRunning := r.Status != nil || r.Rejects; isRunning && (isCurrent || mayBePromoted) {
-			return nil
-		}
-		if isCurrent {
-			failed = append(failed, r.Region)
-		}
+// relapseOf returns a further sentence, or "".
+func (s *Survival) relapseOf(region string) string {
+	if m := s.view.Roster.Regions[region]; m.Relapses > 0 && m.State == survival.Out {
+		return " It has relapsed, or failed while its probes passed, so it must stay healthy for longer before it rejoins."
 	}
-	return failed
+	return ""
 }
 
-// addLastCurrent puts the one outage first that only a person can end.
-func (l *issueList) addLastCurrent(failed []string) {
-	impact := health.Impact{Runbook: survivalRunbook, Critical: true,
-		Effect: "While it is down, every payment gets 503. No other region can take over safely."}
-	l.addImpact(rankDecision, impact, Action{Kind: CheckRegion, Region: failed[0]}, "no current region answers; bring %s back", strings.Join(failed, " or "))
+// addRejoining reports a region that answers, and whose slots are failed over.
+func (l *issueList) addRejoining(r *Region) {
+	rank, state := rankRecovery, "was failed over"
+	if r.Lost > 0 {
+		rank = rankOperation
+	}
+	if r.survival.view.Roster.Regions[r.Region].State == survival.Current {
+		state = "has rejoined"
+	}
+	effect, action := r.survival.adviseRejoin(r.Region)
+	l.addImpact(rank, health.Impact{Effect: effect, Runbook: survivalRunbook}, action, "region %s %s, and other regions serve %d of its slots%s",
+		r.Region, state, cmp.Or(r.Away, r.Lost), r.survival.whyOut(r.Region)).about(partRecovery, r.Region)
+}
+
+// addRefusedStores is addRefused, except for the coordinators that an automatic recovery gives new stores.
+func (l *issueList) addRefusedStores(r *Region) {
+	manual := *r
+	manual.Refused = nil
+	for _, c := range r.Refused {
+		if isDuplicate := r.Status != nil && c.Clusters == 1; isDuplicate || r.owned() > 0 || !r.survival.isUnattended() {
+			manual.Refused = append(manual.Refused, c)
+			continue
+		}
+		effect, action := r.survival.adviseRejoin(r.Region)
+		l.addImpact(rankStopped, health.Impact{Effect: effect, Runbook: survivalRunbook}, action, "the coordinator of %s at %s serves nothing, because %s",
+			r.Region, text.Escape(c.Address), text.Escape(c.Cause)).about(health.Etcd, r.Region)
+	}
+	l.addRefused(&manual)
 }

@@ -1,12 +1,6 @@
 package health
 
-import (
-	"errors"
-	"fmt"
-	"maps"
-	"slices"
-	"strings"
-)
+import "strings"
 
 // Path is the admin route at which a coordinator probes its region's participants and the arbiter's members.
 const Path = "/v1/region/health"
@@ -56,6 +50,8 @@ type Component struct {
 	Name   string `json:"name,omitempty"`
 	Up     bool   `json:"up"`
 	Cause  string `json:"cause,omitempty"`
+	// Reason is the type of Cause.
+	Reason Reason `json:"reason,omitempty"`
 	// Store is set for a participant that must not use its database: empty, foreign, behind, recovering, new-server or several.
 	Store string `json:"store,omitempty"`
 	// Unchecked is set for a participant that has checked its database before, and now answers without that capability.
@@ -80,35 +76,14 @@ func Observed(kind Kind, region, name string, err error) Component {
 	if err == nil {
 		return Component{Kind: kind, Region: region, Name: name, Up: true}
 	}
-	impact := Impacts[kind]
-	if kind == Journal && strings.HasPrefix(name, "database ") {
+	impact, reason := Impacts[kind], ReasonOf(err)
+	if isOneOfSeveral := kind == Journal && name != "" && name != JournalRows; isOneOfSeveral {
 		impact.Effect = "New payments in this database's slots get 503, and those slots are not replicated. The other slots continue."
 	}
-	return Component{Kind: kind, Region: region, Name: name, Cause: err.Error(), Impact: impact}
-}
-
-// JournalName names one of a journal's databases as a dependency.
-func JournalName(i, databases int) string {
-	if databases == 1 {
-		return string(Journal)
+	if kind == Etcd && reason == Full {
+		impact.Runbook = "runbooks/etcd-full.md"
 	}
-	return fmt.Sprint(Journal, " database ", i)
-}
-
-// Dependencies returns a region's etcd, journal and Kafka. The keys of failing begin with a kind, as in "etcd cluster 1".
-func Dependencies(region string, failing map[string]string) (out []Component) {
-	for _, kind := range []Kind{Etcd, Journal, Kafka} {
-		before := len(out)
-		for _, key := range slices.Sorted(maps.Keys(failing)) {
-			if first, name, _ := strings.Cut(key, " "); first == string(kind) {
-				out = append(out, Observed(kind, region, name, errors.New(failing[key])))
-			}
-		}
-		if len(out) == before {
-			out = append(out, Observed(kind, region, "", nil))
-		}
-	}
-	return out
+	return Component{Kind: kind, Region: region, Name: name, Cause: err.Error(), Reason: reason, Impact: impact}
 }
 
 // NeedsFailover reports whether the component is down in a way that another region need not share.

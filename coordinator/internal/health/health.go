@@ -4,8 +4,6 @@ package health
 import (
 	"cmp"
 	"context"
-	"errors"
-	"fmt"
 	"log/slog"
 	"sync"
 	"time"
@@ -23,7 +21,7 @@ const (
 )
 
 // ErrStarting means that the first probe has not ended.
-var ErrStarting = errors.New("its coordinator is starting, and has not checked it yet")
+var ErrStarting = Starting.Errorf("its coordinator is starting, and has not checked it yet")
 
 // Monitor tracks one dependency. It is safe for concurrent use.
 type Monitor struct {
@@ -92,7 +90,7 @@ func (m *Monitor) check(ctx context.Context) (failingFor time.Duration, err erro
 	select {
 	case err = <-result:
 	case <-ctx.Done(): // Some drivers ignore the deadline, for example during COMMIT.
-		m.record(fmt.Errorf("no answer within %v", timeout))
+		m.record(TimedOut.Errorf("no answer within %v", timeout))
 		err = <-result
 	}
 	return m.record(err), err
