@@ -33,7 +33,7 @@ export async function request(path, init = {}) {
   try {
     response = await fetch("../" + path, init);
   } catch (error) {
-    if (init.signal?.aborted) throw error;
+    if (error instanceof DOMException && error.name === "AbortError") throw error;
     throw new ApiError({ code: "unreachable", error: "This coordinator does not answer. If its region is down, open the console of another region." + unknown });
   }
   const text = await response.text();

@@ -92,15 +92,18 @@ function show(session, info) {
   if (navigated) heading?.focus();
 }
 
+/** Milliseconds to wait for the answers without which no page can be drawn. */
+const startLimit = 15_000;
+
 async function start() {
   leavePage();
   window.onhashchange = null;
   try {
     /** @type {Session} */
-    const session = await request("auth/session");
+    const session = await request("auth/session", { signal: AbortSignal.timeout(startLimit) });
     if (!session.authenticated) return signIn(session);
     /** @type {ApiInfo} */
-    const info = await get("info");
+    const info = await get("info", AbortSignal.timeout(startLimit));
     window.onhashchange = () => show(session, info);
     show(session, info);
   } catch (error) {

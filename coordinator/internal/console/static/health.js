@@ -9,9 +9,10 @@ export const componentBadge = (c) => badge(`${[c.kind, c.name].filter(Boolean).j
 /**
  * A region is up only if its clients succeed and all of its components are up.
  * @param {ApiRegion} region
- * @returns {{label: string, tone: "good" | "warn" | "bad"}}
+ * @returns {{label: string, tone: "good" | "info" | "warn" | "bad"}}
  */
-export function regionHealth({ state, status, components, clients }) {
+export function regionHealth({ state, status, components, clients, maintenance }) {
+  if (maintenance) return { label: "drained", tone: "info" };
   if (!status) return { label: state, tone: "bad" };
   if (clients?.failing && clients.failed > 0) return { label: `${percent(Math.round((100 * clients.failed) / clients.requests) / 100)} fail`, tone: "bad" };
   const down = (components ?? []).filter((c) => !c.up);
@@ -21,7 +22,7 @@ export function regionHealth({ state, status, components, clients }) {
 
 /** @param {ApiStatus} status */
 export function componentTable(status) {
-  const groups = [...(status.regions ?? []), { region: "Arbiter", components: status.arbiter }];
+  const groups = [...(status.regions ?? []), { region: "Arbiter", components: status.arbiter?.slice(status.arbiter_unread ? 1 : 0) }];
   return table(["Where", "Components"], groups.map(({ region, components }) => [h("strong", {}, region), h("span", { class: "badges" }, (components ?? []).map(componentBadge))]));
 }
 

@@ -5,9 +5,11 @@ import { ago, count, duration, number, percent, sentence } from "./format.js";
 import { field, select } from "./forms.js";
 import { componentTable, pathTable, regionHealth } from "./health.js";
 import { diagram, exposed, owned, slotMap } from "./topology.js";
+import { verdictCard } from "./verdict.js";
 import { actionLink, badge, card, empty, gidLink, live, manual, notice, page, table } from "./widgets.js";
 
-/** @import { Context } from "./api.js" */
+/** @import { Context, Session } from "./api.js" */
+/** @import { Memory } from "./widgets.js" */
 
 /** @param {ApiDriftStatus} drift */
 export function scanSummary(drift) {
@@ -44,6 +46,25 @@ async function troubledTransactions(context, regions) {
 }
 
 /**
+ * Returns a function that starts troubledTransactions, and soon returns its latest result. A database that hangs must not delay the status.
+ * @param {Context} context
+ */
+function troubleCounter(context) {
+  /** @type {Awaited<ReturnType<typeof troubledTransactions>>} */
+  let latest = [];
+  /** @type {Promise<void> | null} */
+  let counting = null;
+  return async (/** @type {string[]} */ regions) => {
+    counting ??= troubledTransactions(context, regions).then((found) => {
+      latest = found;
+      counting = null;
+    });
+    await Promise.race([counting, new Promise((resolve) => setTimeout(resolve, 1000))]);
+    return latest;
+  };
+}
+
+/**
  * A failed call's response is not part of the status, but the page of its transaction has it.
  * @param {string} text
  */
@@ -75,8 +96,8 @@ function attention(issues, troubled, allClear) {
 function incident(cause, later, more) {
   const end = later.findIndex((issue) => !issue.caused_by);
   const consequences = [...later.slice(0, end < 0 ? later.length : end).map((issue) => [withGidLink(sentence(issue.summary)), actionLink(issue.action)]), ...more];
-  return notice(cause.critical ? "bad" : "warn",
-    h("span", {}, h("strong", {}, withGidLink(sentence(cause.summary))), [cause.clients, cause.effect].map((text) => text && h("span", { class: "effect" }, text))),
+  return notice(cause.critical ? "bad" : cause.planned ? "info" : "warn",
+    h("span", {}, h("strong", {}, withGidLink(sentence(cause.summary))), cause.effect && h("span", { class: "effect" }, cause.effect)),
     actionLink(cause.action), manual(cause.runbook),
     consequences.length > 0 && h("details", { class: "consequences" }, h("summary", {}, count(consequences.length, "consequence")), h("ul", {}, consequences.map((item) => h("li", {}, item)))));
 }
@@ -108,28 +129,39 @@ function clientFailures(status) {
 }
 
 /**
+ * The last status of each session, which the overview shows while it waits for the next one.
+ * @type {WeakMap<Session, Memory<{status: ApiStatus, troubled: Awaited<ReturnType<typeof troubledTransactions>>}>>}
+ */
+const lastStatus = new WeakMap();
+
+/**
  * @param {Context} context
  * @param {HTMLElement} clients It gets the failures of clients.
  */
 function deployment(context, clients) {
+  const countTrouble = troubleCounter(context);
+  const memory = lastStatus.get(context.session) ?? {};
+  lastStatus.set(context.session, memory);
   return live(context.signal, async () => {
     /** @type {ApiStatus} */
     const status = await get("status", context.signal);
     clients.replaceChildren(...clientFailures(status));
-    return { status, troubled: await troubledTransactions(context, (status.regions ?? []).filter(canList).map((r) => r.region)) };
+    return { status, troubled: await countTrouble((status.regions ?? []).filter(canList).map((r) => r.region)) };
   }, ({ status, troubled }) => [
+    status.verdict && verdictCard(status.verdict),
     attention(status.issues ?? [], troubled, scanSummary(status.drift)),
     card("Regions", h("div", { class: "scroll" }, diagram(status.regions ?? [])), regionTable(status.regions ?? []), componentTable(status), pathTable(status),
       status.owners && [h("h3", {}, "Slot ownership"), slotMap(status)]),
-  ], 2000);
+  ], 2000, memory);
 }
 
 /** @param {Context} context */
 function singleRegion(context) {
+  const countTrouble = troubleCounter(context);
   return live(context.signal, async () => {
     /** @type {AdminStatus} */
     const status = await get("coordinators", context.signal);
-    return { status, troubled: await troubledTransactions(context, [context.info.region]) };
+    return { status, troubled: await countTrouble([context.info.region]) };
   }, ({ status, troubled }) => [
     attention([...(status.warnings ?? []), ...(status.slots_without_holder ? [`${count(status.slots_without_holder, "slot")} have no coordinator.`] : [])]
       .map((text) => ({ summary: text, runbook: "infrastructure.md", action: { kind: "" }, critical: true })), troubled, ""),

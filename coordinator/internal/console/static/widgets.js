@@ -1,7 +1,7 @@
 // Shared parts of the pages: tables, notices, and the loading, empty and error states.
 import { ApiError, link } from "./api.js";
 import { fill, h, refill } from "./dom.js";
-import { sentence } from "./format.js";
+import { ago, duration, sentence } from "./format.js";
 
 /** @import { Child } from "./dom.js" */
 /** @typedef {"good" | "warn" | "bad" | "info" | "plain"} Tone */
@@ -106,31 +106,48 @@ export function failure(error, ...more) {
 }
 
 /**
- * Shows loaded data, and reloads it while the page is visible. After an error the last data stays, marked as stale.
+ * @template T
+ * @typedef {{last?: {data: T, at: number}}} Memory The latest result of a load, and when it arrived.
+ */
+
+/** Milliseconds after which a load counts as slow. */
+const slowAfter = 4000;
+
+/**
+ * Shows loaded data, and reloads it while the page is visible. While a load hangs or fails, the last data stays, with its age.
  * @template T
  * @param {AbortSignal} signal
  * @param {() => Promise<T>} load
  * @param {(data: T) => Child} render
  * @param {number | ((data: T) => number)} every Milliseconds between loads. 0 means never again.
+ * @param {Memory<T>} memory It may have the data of an earlier visit.
  */
-export function live(signal, load, render, every = 0) {
+export function live(signal, load, render, every = 0, memory = {}) {
   const problem = h("div");
   const content = h("div", { class: "stack" }, busy("Loading…"));
+  const age = h("span", { role: "timer" });
   let shown = "";
   let timer = 0;
   let latest = 0;
+  const showAge = () => fill(age, memory.last && `The data below is out of date. It was loaded ${ago(memory.last.at)}.`);
+  /** @param {number} began */
+  function showWait(began) {
+    showAge();
+    if (!shown) return fill(content, empty(`The coordinator has not answered for ${duration(Math.round((Date.now() - began) / 1000) * 1000)}. It may be waiting for a server that hangs. Another region's console may answer sooner.`));
+    if (!every || problem.hasChildNodes()) return;
+    content.classList.add("stale");
+    fill(problem, notice("warn", h("span", {}, "Waiting for the coordinator. ", age)));
+  }
   async function reload() {
     clearTimeout(timer);
     const turn = ++latest;
+    const began = Date.now();
     let wait = every ? 3000 : 0;
-    const slow = setTimeout(() => {
-      if (!shown || !every || turn !== latest || problem.hasChildNodes()) return;
-      content.classList.add("stale");
-      fill(problem, notice("warn", "The refresh is slow, so the data below may be out of date."));
-    }, 4000);
+    const slow = setInterval(() => turn === latest && Date.now() - began >= slowAfter && showWait(began), 1000);
     try {
-      const data = await load().finally(() => clearTimeout(slow));
+      const data = await load().finally(() => clearInterval(slow));
       if (turn !== latest) return;
+      memory.last = { data, at: Date.now() };
       const json = JSON.stringify(data);
       const selecting = getSelection()?.isCollapsed === false && content.contains(getSelection()?.anchorNode ?? null);
       const clicking = every !== 0 && content.matches(":active"); // Replacing a pressed link would lose the click.
@@ -145,10 +162,16 @@ export function live(signal, load, render, every = 0) {
       if (signal.aborted || turn !== latest) return;
       if (!shown) fill(content);
       content.classList.add("stale");
-      refill(problem, failure(error, shown && h("span", {}, "The data below is out of date."), h("button", { type: "button", click: reload }, "Try again")));
+      showAge();
+      refill(problem, failure(error, shown && age, h("button", { type: "button", click: reload }, "Try again")));
     }
     const later = () => (timer = setTimeout(() => signal.aborted || (document.hidden ? later() : reload()), wait));
     if (wait) later();
+  }
+  if (memory.last) {
+    fill(content, render(memory.last.data));
+    shown = JSON.stringify(memory.last.data);
+    if (Date.now() - memory.last.at >= slowAfter) showWait(Date.now());
   }
   void reload();
   return Object.assign(h("div", { class: "stack" }, problem, content), { reload });
