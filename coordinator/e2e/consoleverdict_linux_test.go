@@ -27,7 +27,7 @@ func TestTheConsoleBeginsWithAVerdictAndKeepsItWhileItsServerHangs(t *testing.T)
 		defer freeze(cmd.Process)()
 	}
 	const failedOver = "Region west serves all slots. Region east is failed over."
-	b.see(failedOver, "would NOT be survived", "Bring east back.")
+	b.see(failedOver, "would NOT be survived", "Bring east back.", "does not answer: no answer in time")
 	b.until(`scope.querySelectorAll("[aria-label='Needs action'] > .notice").length === 1`)
 	b.screenshot("verdict-failed-over")
 	runCLI(t, 0, "VERDICT: "+failedOver, "region", "status", "--context", s.file)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"net"
+	"net/http"
 	"net/url"
 	"slices"
 	"strings"
@@ -13,6 +14,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/dial"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/health"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/text"
@@ -80,9 +82,28 @@ func (s Monitor) distress(ctx context.Context, region string) string {
 	return text.Escape(fmt.Sprintf("coordinator %s reported %v ago that %s", message.Address, max(0, age).Round(time.Second), message.Cause))
 }
 
+// silenceReasonOf returns the reason that the errors of some coordinators share. One that answers 503 runs, and has not finished starting.
+func silenceReasonOf(errs []error) health.Reason {
+	var shared health.Reason
+	for _, err := range errs {
+		reason := health.ReasonOf(err)
+		if adminclient.HasStatus(err, http.StatusServiceUnavailable) {
+			reason = health.Starting
+		}
+		if shared != "" && reason != shared {
+			return health.Failed
+		}
+		shared = reason
+	}
+	return shared
+}
+
 // whySilent says why some or all of the region's coordinators do not answer.
 func (r *Region) whySilent() string {
 	seen := text.ShortenCause(inWords(text.WithoutJSON(r.Error)), 300)
+	if r.silenceReason == health.TimedOut && r.Status == nil {
+		seen = "no answer in time, so it is frozen, overloaded or cut off"
+	}
 	if r.distress == "" {
 		return seen
 	}

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"net/http"
 	"slices"
 	"strings"
 	"sync"
@@ -67,7 +66,7 @@ type Region struct {
 	// distress is the last message of a coordinator that does not answer.
 	distress   string
 	viewpoints []viewpoint
-	// silenceReason is health.Starting if the coordinators without a status run, and answer that they are not ready.
+	// silenceReason is the type of Error.
 	silenceReason health.Reason
 	// withoutEtcd counts the coordinators that answer, and cannot use their etcd.
 	withoutEtcd int
@@ -267,9 +266,7 @@ func mergeStatuses(name string, results []adminclient.CoordinatorStatus) Region 
 		r.State = "up"
 	default:
 		r.Error, r.Rejects = errors.Join(errs...).Error(), slices.ContainsFunc(errs, adminclient.Rejected)
-		if !slices.ContainsFunc(errs, func(err error) bool { return !adminclient.HasStatus(err, http.StatusServiceUnavailable) }) {
-			r.silenceReason = health.Starting
-		}
+		r.silenceReason = silenceReasonOf(errs)
 		if r.Status != nil {
 			r.State = fmt.Sprintf("up %d/%d", len(r.Coordinators), len(results))
 		}
