@@ -94,7 +94,9 @@ func (s *Server) watchRegions(ctx context.Context, w *watcher.Watcher) error {
 
 // mayBeDeposed reports whether this coordinator would not have heard of its region's unattended failover.
 func (s *Server) mayBeDeposed() bool {
-	return s.usesSurvival() && time.Since(time.UnixMilli(s.regions.place.Heard())) > survival.LeastPatience
+	heard, w := time.UnixMilli(s.regions.place.Heard()), s.regions.watcher.Load()
+	wasPaused := w != nil && w.WasPausedAfter(heard)
+	return s.usesSurvival() && (time.Since(heard) > survival.SilentFor || wasPaused)
 }
 
 // usesSurvival is also true without the flag, until the deployment has left the mode.

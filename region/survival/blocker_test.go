@@ -22,7 +22,7 @@ func TestEachBlockerKeepsARegionFromBeingPromoted(t *testing.T) {
 			Regions: []Health{{Name: "east", Healthy: SilentFor}, {Name: "west", Vanished: true}},
 		}
 		change(&v)
-		isPromoted := v.promote(&v.Regions[0]).Kind == Promote
+		isPromoted := v.promote().Kind == Promote
 		if got := PromotionBlocker(v, "east"); got != want || isPromoted != (want == Unblocked) {
 			t.Errorf("the blocker is %q, want %q; promoted: %t", got, want, isPromoted)
 		}

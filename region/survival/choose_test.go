@@ -71,6 +71,10 @@ func TestChoose(t *testing.T) {
 		"an older release": {func(region string, _ int) Report {
 			return Report{FailingService: map[string]string{"west": "ledger"}[region]}
 		}, "west", 5},
+		"one is dead, and the other slow": {func(region string, _ int) Report {
+			counts := map[string]Calls{"east": {Failed: 5}, "west": {Late: 5}}[region]
+			return Report{Parts: []Part{{Kind: Participant, Region: region, Name: "ledger", Calls: counts}}}
+		}, "east", 5},
 		"both are slow": {func(region string, _ int) Report {
 			return Report{Parts: []Part{calls(region, "ledger", 10, map[string]int{"east": 9, "west": 4}[region])}}
 		}, "", 0},

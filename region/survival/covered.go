@@ -1,10 +1,6 @@
 package survival
 
-import (
-	"slices"
-
-	"github.com/lockstep-tx/lockstep/region/slot"
-)
+import "slices"
 
 // This file decides about a region that is not current while the arbiter has everything that it lacks.
 
@@ -12,12 +8,9 @@ import (
 //
 // It first puts those out. Nobody can then acknowledge a definition, so the last step finds all of them in the arbiter.
 // A deposed region can still decide, but removes no decision that this one lacks.
-// The region's participants must pass their probes, because a database that is blank or restored is not covered.
-func (v *View) promote(self *Health) Action {
+func (v *View) promote() Action {
 	m := v.Roster.Regions[v.Self]
-	// A region cannot take slots from its own epoch, which an unfinished failover would require.
-	isBeingTaken := func(o slot.Owner) bool { return o.Status == slot.Taken && o.Region != v.Self }
-	if !m.Covered || self.Healthy == 0 || v.isKeptOut(v.Self) || self.Leaving || slices.ContainsFunc(v.Owners[:], isBeingTaken) {
+	if PromotionBlocker(*v, v.Self) != Unblocked {
 		return Action{}
 	}
 	choices := Choose(*v)

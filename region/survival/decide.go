@@ -96,7 +96,7 @@ func Decide(v View) Action {
 		return Action{Kind: Record, Why: "a manual failover or a restore of the arbiter has ended the protection", Then: &Roster{Phase: Entering}}
 	}
 	if !v.isCurrent(v.Self) {
-		return v.promote(self)
+		return v.promote()
 	}
 	if choices := Choose(v); len(choices) > 0 {
 		return v.depose(choices[0])

@@ -148,7 +148,8 @@ func (t traffic) ownLoss(h, peer *Health) float64 {
 	loss := excess(t.storeLoss(h, isExcused), t.storeLoss(peer, false))
 	for _, r := range t.routes(h.Name, h.Name) {
 		peers := t.calls[route{peer.Name, peer.Name, r.participant}]
-		loss += t.weight(r.participant) * excess(badShare(t.calls[r], isExcused), badShare(peers, false))
+		failed := excess(badShare(t.calls[r], true), badShare(peers, true)) // A slow peer is still better than a dead part.
+		loss += t.weight(r.participant) * max(failed, excess(badShare(t.calls[r], isExcused), badShare(peers, false)))
 	}
 	return loss
 }

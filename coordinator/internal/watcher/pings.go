@@ -17,6 +17,8 @@ type pinger struct {
 	mu                 sync.Mutex
 	pulses             map[string]survival.Pulse
 	inFlight, answered map[string]bool
+	// wokeAt is the time of the last tick that followed a pause of the process.
+	tickedAt, wokeAt time.Time
 }
 
 func newPinger() *pinger {
@@ -27,6 +29,10 @@ func newPinger() *pinger {
 func (p *pinger) tick(ctx context.Context, pings *sync.WaitGroup, regions []string, ping func(context.Context, string) bool) (stopping []string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	if p.isPaused() {
+		p.wokeAt = time.Now()
+	}
+	p.tickedAt = time.Now()
 	for _, region := range regions {
 		pulse := p.pulses[region]
 		pulse.Tick(p.answered[region])
@@ -57,4 +63,16 @@ func (p *pinger) read() map[string]survival.Pulse {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return maps.Clone(p.pulses)
+}
+
+// isPaused needs p.mu.
+func (p *pinger) isPaused() bool {
+	return !p.tickedAt.IsZero() && time.Since(p.tickedAt) > survival.LeastPatience
+}
+
+// WasPausedAfter reports whether the process has since been paused for long enough that another region may have put its own out.
+func (w *Watcher) WasPausedAfter(at time.Time) bool {
+	w.pinger.mu.Lock()
+	defer w.pinger.mu.Unlock()
+	return w.pinger.isPaused() || w.pinger.wokeAt.After(at)
 }
