@@ -19,6 +19,23 @@ func TestTheConsoleBeginsWithAVerdictAndKeepsItWhileItsServerHangs(t *testing.T)
 	b.see("Regions east and west serve all slots.", "The loss of a region would be survived.", "Nothing needs action")
 	b.screenshot("verdict-healthy")
 
+	order := func(button, effect string) {
+		b.click(button)
+		b.set("reason", "maintenance")
+		b.click("Continue")
+		b.see(effect, "Nothing was changed yet")
+		b.screenshot("order")
+		b.click("Continue")
+		b.see("The order is recorded")
+		b.click("Close")
+	}
+	order("Drain…", "The slots of east move to another region")
+	b.see("Region west serves all slots.")
+	order("Return…", "Region east rejoins if it is out")
+	order("Turn automation off…", "a region's loss needs region failover")
+	order("Turn automation on…", "fail back automatically")
+	s.awaitProtected()
+
 	freeze := func(process *os.Process) (thaw func()) {
 		noError(t, process.Signal(syscall.SIGSTOP))
 		return func() { noError(t, process.Signal(syscall.SIGCONT)) }

@@ -8,7 +8,7 @@ import { card, facts, manual, notice, page, table } from "./widgets.js";
 /** @import { Context } from "./api.js" */
 
 /** @type {Array<[string, string]>} */
-const fencing = [["", "Choose…"], ["power", "Its machines are off"], ["network", "Its network is isolated"], ["quorum", "Its etcd has lost quorum permanently"], ["may_spend", "Not fenced: it may still spend"]];
+const fencing = [["", "Not needed with --survive region"], ["power", "Its machines are off"], ["network", "Its network is isolated"], ["quorum", "Its etcd has lost quorum permanently"], ["may_spend", "Not fenced: it may still spend"]];
 
 /** @param {ApiFailoverPlan} planned */
 function exposure({ plan, exposure: x, will_block: blocked, unserved, stranded, refuses }) {
@@ -44,7 +44,7 @@ function exposure({ plan, exposure: x, will_block: blocked, unserved, stranded, 
  * @param {ApiFailoverRequest} request
  * @param {ApiFailoverPlan} planned
  */
-function confirmation(context, request, { hash, policy, approvals }) {
+function confirmation(context, request, { hash, policy, approvals, complete, ends_protection: endsProtection }) {
   const output = h("div");
   const approver = approvals?.find((approval) => approval.who !== context.session.name)?.who;
   const waiting = notice("info", "A second admin must approve this plan. Send them this page's address. Once they have approved, start the failover here.");
@@ -60,7 +60,8 @@ function confirmation(context, request, { hash, policy, approvals }) {
     location.hash = link("operation", { id: started.operation });
     return null;
   }),
-  notice("warn", `A failover cannot be undone or paused. Lockstep does not verify that ${request.from} is fenced.`),
+  endsProtection && notice("bad", endsProtection),
+  !complete && notice("warn", `A failover cannot be undone or paused. Lockstep does not verify that ${request.from} is fenced.`),
   policy.require_approval && (approver ? notice("good", `Approved by ${approver}.`) : waiting),
   policy.mfa_within_ms > 0 && notice("info", h("span", {}, `You need a multi-factor login from the last ${duration(policy.mfa_within_ms)}.`), h("a", { href: "../auth/login?mfa=1", target: "_blank" }, "Sign in again")),
   h("div", { class: "fields" }, reasonField(), typedConfirmation(request.from)), output,
@@ -84,7 +85,9 @@ export function failover(context) {
     };
     /** @type {ApiFailoverPlan} */
     const planned = await post("failovers/plan", request);
-    return [exposure(planned), confirmation(context, request, planned)];
+    if (!planned.complete && !data.fenced) return notice("bad", "This failover can lose commits. Choose how you fenced the region.");
+    const summary = planned.complete ? card("A complete failover", h("p", {}, planned.refuses ?? "")) : exposure(planned);
+    return [summary, confirmation(context, request, planned)];
   }),
   h("div", { class: "fields" },
     field("Failed region", select("from", regions, params.get("from") ?? regions.find((region) => region !== info.region))),
@@ -95,7 +98,6 @@ export function failover(context) {
     checkbox("answers", "Continue although the failed region answers", params.has("answers")),
     checkbox("unsettled", "Continue although an earlier failover has not recovered", params.has("unsettled"))),
   h("div", { class: "actions" }, change(context, "Review exposure", { type: "submit", class: "primary" }), h("span", { class: "muted" }, context.locked || "This changes nothing.")));
-  fenced.required = true;
   cap.disabled = atRisk.value !== "limit";
   settings.addEventListener("input", () => {
     cap.disabled = atRisk.value !== "limit";

@@ -4,6 +4,7 @@ import { h } from "./dom.js";
 import { ago, count, duration, number, percent, sentence } from "./format.js";
 import { field, select } from "./forms.js";
 import { componentTable, pathTable, regionHealth } from "./health.js";
+import { orderButtons } from "./orders.js";
 import { diagram, exposed, owned, slotMap } from "./topology.js";
 import { verdictCard } from "./verdict.js";
 import { actionLink, badge, card, empty, gidLink, live, manual, notice, page, table } from "./widgets.js";
@@ -148,7 +149,7 @@ function deployment(context, clients) {
     clients.replaceChildren(...clientFailures(status));
     return { status, troubled: await countTrouble((status.regions ?? []).filter(canList).map((r) => r.region)) };
   }, ({ status, troubled }) => [
-    status.verdict && verdictCard(status.verdict),
+    status.verdict && verdictCard(status.verdict, ...orderButtons(context, status.survival)),
     attention(status.issues ?? [], troubled, scanSummary(status.drift)),
     card("Regions", h("div", { class: "scroll" }, diagram(status.regions ?? [])), regionTable(status.regions ?? []), componentTable(status), pathTable(status),
       status.owners && [h("h3", {}, "Slot ownership"), slotMap(status)]),
