@@ -303,6 +303,7 @@ type CallResult struct {
 	RetryAfter time.Duration // of a Deferred call
 	Rejected   bool          // see txn.Reply.Rejected
 	Unsent     bool          // see txn.Reply.Unsent
+	Unanswered bool          // the call is Unknown because no answer has arrived
 	NotHome    bool          // the participant has deferred the call, because it is not the account's home
 	Report     txn.Report    // of a try that was Done or Refused
 }

@@ -492,6 +492,7 @@ func unknown(res *engine.CallResult, err error) {
 		res.Text = na.Error()
 		return
 	}
+	res.Unanswered = true
 	var ue *url.Error
 	if errors.As(err, &ue) {
 		err = ue.Err

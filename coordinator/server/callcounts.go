@@ -3,7 +3,9 @@ package server
 import (
 	"context"
 	"errors"
+	"net/url"
 	"slices"
+	"sync"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -23,6 +25,8 @@ import (
 type partCounter struct {
 	callcount.Counter
 	s *Server
+	// causes has the survival.Cause of each local participant's last probe, by callcount.Key.
+	causes sync.Map
 }
 
 func (p *partCounter) storeKey(name string) callcount.Key {
@@ -63,10 +67,11 @@ func (p *partCounter) watchCall(c *engine.Call) func(engine.CallResult) {
 	call := p.Begin(key)
 	return func(result engine.CallResult) {
 		switch {
-		case result.Outcome == txn.Stale, result.Outcome == txn.Deferred, result.Rejected: // A rejected request would fail in every region.
-			call.End(callcount.Neutral)
-		case result.Outcome == txn.Unknown:
+		case result.Unanswered:
 			call.End(callcount.Failed)
+		// A client can provoke an error in every region, so only the probes judge a participant that answers with one.
+		case result.Outcome == txn.Unknown, result.Outcome == txn.Stale, result.Outcome == txn.Deferred:
+			call.End(callcount.Neutral)
 		default:
 			call.End(callcount.Succeeded)
 		}
@@ -80,24 +85,40 @@ func (p *partCounter) watchDelivery(participant, region string) func(error) {
 }
 
 func (p *partCounter) noteRead(database, home string, took time.Duration, err error) {
-	if key, isCounted := p.participantKey(database, home); isCounted {
+	key, isCounted := p.participantKey(database, home)
+	_, isUnanswered := errors.AsType[*url.Error](err)
+	switch {
+	case !isCounted:
+	case err == nil || isUnanswered:
 		p.Note(key, took, outcomeOf(err))
+	default:
+		p.Note(key, took, callcount.Neutral)
 	}
 }
 
-// watchProbe counts a probe of a participant in this region. A fault that a failover would not cure is no failure.
-func (p *partCounter) watchProbe(database string) func(health.Component) {
+// watchProbe counts a probe of a participant in this region, whose result is nil if it was cancelled. A fault that a failover would not cure is no failure.
+func (p *partCounter) watchProbe(database string) func(*health.Component) {
 	key, isCounted := p.participantKey(database, p.s.cfg.Region)
 	if !isCounted {
-		return func(health.Component) {}
+		return func(*health.Component) {}
 	}
 	call := p.BeginProbe(key)
-	return func(c health.Component) {
-		if c.NeedsFailover() {
-			call.End(callcount.Failed)
-		} else {
-			call.End(callcount.Succeeded)
+	return func(c *health.Component) {
+		if c == nil {
+			call.End(callcount.Neutral)
+			return
 		}
+		cause, outcome := survival.Down, callcount.Failed
+		switch {
+		case c.HasTimedOut:
+			cause = survival.TimedOut
+		case !c.NeedsFailover():
+			cause, outcome = survival.Works, callcount.Succeeded
+		case c.Store != "":
+			cause = survival.Outdated
+		}
+		p.causes.Store(key, cause)
+		call.End(outcome)
 	}
 }
 
@@ -114,7 +135,7 @@ func (s *Server) countStoreProbe(target health.Target, run func() error) error {
 	if s.regions == nil || target.Kind != health.Etcd && target.Kind != health.Journal {
 		return run()
 	}
-	call := s.regions.parts.BeginProbe(s.regions.parts.storeKey(health.Target{Kind: target.Kind, Name: target.Name}.String()))
+	call := s.regions.parts.BeginProbe(s.regions.parts.storeKey(health.Component{Kind: target.Kind, Name: target.Name}.Key()))
 	err := run()
 	call.End(outcomeOf(err))
 	return err
@@ -165,7 +186,7 @@ func (p *partCounter) observe() ([]survival.Part, map[string]int) {
 	}
 	failing := p.s.failing()
 	for _, m := range p.s.monitors {
-		if m.Name == string(health.Kafka) { // Without it, the regions fetch events from each other.
+		if m.target.Kind == health.Kafka { // Without it, the regions fetch events from each other.
 			continue
 		}
 		switch part := store(m.Name); {
@@ -178,10 +199,13 @@ func (p *partCounter) observe() ([]survival.Part, map[string]int) {
 			part.Cause = survival.Down
 		}
 	}
-	clusters := map[string]string{}
-	p.s.addFailingShards(clusters)
-	for name := range clusters {
-		store(name).Cause = survival.Unattended
+	for _, cluster := range p.s.failingShards() {
+		store(cluster.Key()).Cause = survival.Unattended
+	}
+	for i, part := range parts {
+		if cause, isProbed := p.causes.Load(callcount.Key{Kind: part.Kind, Region: part.Region, Name: part.Name}); isProbed {
+			parts[i].Cause = cause.(survival.Cause)
+		}
 	}
 	if p.s.regions.mayBeOutdated.Load() {
 		store(string(health.Journal)).Cause = survival.Outdated

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
+	"errors"
 	"log/slog"
 	"math"
 	"net"
@@ -27,6 +28,7 @@ const probeTimeout = 2 * time.Second
 
 // probeComponents checks the region's participants and the arbiter's members. It also counts blocked accounts by participant.
 func (s *Server) probeComponents(ctx context.Context) (components []health.Component, blocked map[string]int) {
+	caller := ctx
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	blocked = map[string]int{}
@@ -42,7 +44,11 @@ func (s *Server) probeComponents(ctx context.Context) (components []health.Compo
 			n, err := s.regions.place.CheckParticipant(ctx, &part)
 			s.connections.Note(health.Target{Kind: health.Database, Region: s.cfg.Region, Name: part.Name}, time.Since(began), err)
 			component := s.participantComponent(ctx, &part, err)
-			ended(component)
+			if errors.Is(caller.Err(), context.Canceled) { // A status request or a scrape was given up.
+				ended(nil)
+			} else {
+				ended(&component)
+			}
 			component.Cause = access.MaskURLs(component.Cause) // Viewers can read it.
 			mu.Lock()
 			defer mu.Unlock()

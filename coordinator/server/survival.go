@@ -60,9 +60,19 @@ func (s *Server) drainRegion(ctx context.Context) {
 	}
 }
 
+// isLeaving reports whether clients should go elsewhere before a stop. A region that has most slots is still needed, because the others may have none.
 func (s *Server) isLeaving() bool {
 	w := s.regions.watcher.Load()
-	return w != nil && w.IsLeaving()
+	if w == nil || !w.IsLeaving() {
+		return false
+	}
+	own := 0
+	for n := range slot.Count {
+		if s.homeOf(n) == s.cfg.Region {
+			own++
+		}
+	}
+	return own <= slot.Count/2
 }
 
 // notCurrent is Watcher.NotCurrent for the parts that start before the watcher.

@@ -51,8 +51,8 @@ func (p *Place) keepDefinitions(ctx context.Context, database string, page keptP
 	return err
 }
 
-// ErrDefinitionsNotTaken means that a participant has answered, but has not stored some kept definitions.
-var ErrDefinitionsNotTaken = errors.New("some definitions were not stored")
+// ErrDefinitionsNotTaken means that a participant has opened an account differently from a kept definition.
+var ErrDefinitionsNotTaken = errors.New("some accounts were opened differently")
 
 // RestoreDefinitions gives this region's participants the kept definitions, in the order in which they were written. It may be repeated.
 func (p *Place) RestoreDefinitions(ctx context.Context) error {
@@ -91,22 +91,43 @@ func restorePage(ctx context.Context, participant protocol.Client, stored []byte
 	if err != nil {
 		return err
 	}
-	byRoute := map[string][]definition{}
+	var openings, changes []definition
 	for _, d := range page.Definitions {
-		route := protocol.Definitions
-		if isOpening := d.Revision == 1; isOpening {
-			route += "?exact=true"
+		if d.Revision == 1 {
+			openings = append(openings, d)
+		} else {
+			changes = append(changes, d)
 		}
-		byRoute[route] = append(byRoute[route], d)
 	}
-	for route, definitions := range byRoute {
-		var answer confirmation
-		if err := participant.Post(ctx, route, keptPage{page.Version, definitions}, &answer); err != nil {
+	const exactly = protocol.Definitions + "?exact=true"
+	if restoreAt(ctx, participant, exactly, keptPage{page.Version, openings}) != nil {
+		// The plain route passes an opening that differs. If it succeeds and the exact one fails again, the database is not at fault.
+		if err := restoreAt(ctx, participant, protocol.Definitions, keptPage{page.Version, openings}); err != nil {
 			return err
 		}
-		if len(answer.Delivered) < len(definitions) || len(answer.Refused) > 0 {
-			return fmt.Errorf("%w: refused: %q; failed: %q", ErrDefinitionsNotTaken, answer.Refused, answer.Failed)
+		if err := restoreAt(ctx, participant, exactly, keptPage{page.Version, openings}); errors.Is(err, errNotStored) {
+			return errors.Join(ErrDefinitionsNotTaken, err)
+		} else if err != nil {
+			return err
 		}
+	}
+	return restoreAt(ctx, participant, protocol.Definitions, keptPage{page.Version, changes})
+}
+
+var errNotStored = errors.New("some definitions were not stored")
+
+func restoreAt(ctx context.Context, participant protocol.Client, route string, page keptPage) error {
+	if len(page.Definitions) == 0 {
+		return nil
+	}
+	var answer confirmation
+	switch err := participant.Post(ctx, route, page, &answer); {
+	case err != nil:
+		return err
+	case len(answer.Refused) > 0:
+		return fmt.Errorf("%w: %q", ErrDefinitionsNotTaken, answer.Refused)
+	case len(answer.Delivered) < len(page.Definitions):
+		return fmt.Errorf("%w: %q", errNotStored, answer.Failed)
 	}
 	return nil
 }

@@ -81,6 +81,8 @@ func (v *View) absence(h *Health) string {
 	switch {
 	case isDrained && h.Restarting && len(h.Reports) == 0:
 		return "it was drained, and has stopped"
+	case v.Roster.Regions[h.Name].State == Joining && (h.Leaving || v.isKeptOut(h.Name)):
+		return "it was drained before it had rejoined"
 	case isDrained && h.Failing > 0 && !v.isInvolved(h.Name):
 		return "it was drained, and " + h.worstPart()
 	case h.Vanished:

@@ -63,6 +63,7 @@ func TestChoose(t *testing.T) {
 		"an overload":                  {always(calls("east", "ledger", 0, 200)), "", 0},
 		"an overload that serves none": {always(Part{Kind: Participant, Region: "east", Name: "ledger", Calls: Calls{Late: 200, Demand: 200}}), "east", 6},
 		"a dead store in an overload":  {always(calls("east", "ledger", 0, 200), Part{Kind: Store, Cause: Down}), "east", 6},
+		"errors, and a failed probe":   {always(Part{Kind: Participant, Region: "east", Name: "ledger", Cause: Down, Calls: Calls{Timely: 50}}), "east", 6},
 		"a starting coordinator":       {always(Part{Kind: Store, Cause: Starting}), "", 0},
 		"a slow link":                  {always(calls("west", "ledger", 0, 40)), "west", 6},
 		"a slow link, and the arbiter": {always(calls("west", "ledger", 0, 40), Part{Kind: Store, Calls: Calls{Timely: 7, Late: 3}}), "east", 6},

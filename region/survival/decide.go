@@ -33,7 +33,7 @@ const (
 	Recover Kind = "recover"
 	// Admit waits until the region has reached the others' heads, and has every account definition.
 	Admit Kind = "admit"
-	// FailBack moves the region's slots back to it.
+	// FailBack moves the region's slots back to it. It first completes a move away from it that a drain has left.
 	FailBack Kind = "fail back"
 	// Drain notes the region's slots in Intentions.Homes, and hands them to the watcher's. It aborts a move to the region.
 	Drain Kind = "drain"
@@ -313,7 +313,8 @@ func (v *View) hasSlotsAway(region string) bool {
 func (v *View) failBack(h *Health) Action {
 	m := v.Roster.Regions[h.Name]
 	isRecovering := slices.ContainsFunc(v.Owners[:], func(o slot.Owner) bool { return o.Lost != 0 })
-	awaitsOtherMove := len(v.Moving) == 2 && v.Moving[1] != h.Name
+	isLeftOfDrain := slices.Index(v.Moving, h.Name) == 0 && len(v.Intentions.Homes[h.Name]) > 0
+	awaitsOtherMove := len(v.Moving) == 2 && v.Moving[1] != h.Name && !isLeftOfDrain
 	hasSlotsAway := v.hasSlotsAway(h.Name)
 	switch {
 	// Another region decides, because a region's own watcher sees neither its links nor whether others serve better.

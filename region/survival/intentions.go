@@ -125,7 +125,8 @@ const (
 func DecideStop(v View) Stop {
 	isHeir := func(h Health) bool {
 		ignoresDrains := slices.ContainsFunc(h.Reports, func(r Report) bool { return !r.FollowsIntentions })
-		return h.Name != v.Self && len(h.Reports) > 0 && !ignoresDrains && !v.isDrained(h.Name)
+		mayBecomeCurrent := v.isCurrent(h.Name) || !v.Intentions.AutomationOff
+		return h.Name != v.Self && len(h.Reports) > 0 && !ignoresDrains && mayBecomeCurrent && !v.isDrained(h.Name)
 	}
 	switch {
 	case !v.region(v.Self).Leaving:

@@ -55,6 +55,9 @@ func measure(regions []Health, peak int) traffic {
 				t.busiest = max(t.busiest, t.usage[name])
 			}
 			for _, p := range r.parts() {
+				if p.Cause == Down || p.Cause == Outdated { // Its calls may have got errors, which are not counted.
+					p.Timely, p.Failed = 0, p.Failed+p.Timely+1
+				}
 				if p.Kind == Participant {
 					addTo(t.calls, route{h.Name, p.Region, p.Name}, p.Calls)
 					addTo(received, p.Region, p.Calls)
@@ -184,7 +187,7 @@ func (t traffic) linkLoss(a, b *Health) float64 {
 
 // lossOnTheWay compares the calls from one region to another's participants with that region's own calls.
 func (t traffic) lossOnTheWay(from, to *Health) (loss float64) {
-	if from.isCutOffFrom(*to) {
+	if from.isCutOffFrom(*to) && !to.hasRecentStop { // The probes that a restart has failed are reported for some seconds after it.
 		return 1
 	}
 	// A region whose probes fail explains the failed calls to it, although an older release counts no calls of its own.

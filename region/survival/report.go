@@ -72,7 +72,7 @@ const (
 	Participant PartKind = "participant"
 )
 
-// Cause says why a store's latest probe has failed. The texts are stored.
+// Cause says why a part's latest probe has failed. The texts are stored.
 type Cause string
 
 const (

@@ -88,6 +88,8 @@ func TestDecide(t *testing.T) {
 		{"it prefers another heir", changes{westOut, func(v *View) { v.Intentions.Heirs = map[string]string{"west": "north"} }}, Action{}},
 		{"drained", changes{drained(Drained{})}, Action{Kind: Drain, Region: "west"}},
 		{"drained and empty", changes{drained(Drained{}), taken, is("west", Member{State: Current, Displaced: true})}, Action{}},
+		{"kept out while it joins", changes{drained(Drained{KeepOut: true}), taken, is("west", Member{State: Joining})}, west(Record, Member{})},
+		{"returned during its drain", changes{moving("east"), func(v *View) { v.Intentions.NoteHome(1, "west") }}, west(FailBack, Member{State: Current})},
 		{"kept out", changes{drained(Drained{KeepOut: true}), taken, westOut}, Action{}},
 		{"an aborted failback", changes{is("west", Member{State: Current, Displaced: true}),
 			func(v *View) { v.NowMillis, v.Intentions.AbortedMillis = 2000, map[string]int64{"west": 1000} }}, Action{}},

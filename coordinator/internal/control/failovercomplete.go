@@ -159,6 +159,9 @@ func (op *Operation) follow(ctx context.Context, progress func(string)) (run fai
 	if run.Plan.Loss == nil {
 		return run, errors.New("the operation is no failover")
 	}
+	if run.Plan.To != op.followed.To {
+		progress(run.Plan.To + " has taken the slots instead of " + op.followed.To)
+	}
 	run.Plan.Loss.OnSwitch = op.followed.OnSwitch
 	return run, nil
 }

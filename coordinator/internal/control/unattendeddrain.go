@@ -46,7 +46,7 @@ func (u Unattended) endMove(ctx context.Context, drained string) error {
 	if err != nil || run == nil {
 		return err
 	}
-	change := StatusChange{ID: run.Plan.ID, To: failover.Running, Why: "region " + drained + " is drained"}
+	change := StatusChange{ID: run.Plan.ID, To: failover.Running, Why: "a drain of " + drained}
 	switch {
 	case run.Status.Ended():
 	case run.Plan.To == drained && run.Plan.Kind != failover.Forced:
@@ -59,6 +59,15 @@ func (u Unattended) endMove(ctx context.Context, drained string) error {
 		_, err = op.Drive(ctx, u.progress)
 	}
 	return err
+}
+
+// completeMoveFrom ends a drain's move that nobody drives any longer, because the region was returned.
+func (u Unattended) completeMoveFrom(ctx context.Context, region string) error {
+	run, err := u.s.current(ctx)
+	if err != nil || run == nil || run.Plan.From != region || run.Plan.Kind == failover.Forced {
+		return err
+	}
+	return u.endMove(ctx, region)
 }
 
 // noteHomes returns a region's slots, after it has stored where each will return. A handover hides that a slot was failed over from a third region.

@@ -124,6 +124,9 @@ func (u Unattended) repeatUncovered(ctx context.Context, action survival.Action,
 
 func (u Unattended) failBack(ctx context.Context, action survival.Action) error {
 	run := &RecoveryRun{s: u.s, req: unattendedRecovery(action), actor: u.actor, progress: u.progress}
+	if err := u.completeMoveFrom(ctx, action.Region); err != nil {
+		return err
+	}
 	if err := run.resumeOperation(ctx); err != nil {
 		return err
 	}

@@ -67,6 +67,8 @@ type Watcher struct {
 	survives     atomic.Bool
 	lacksCurrent atomic.Bool
 	failures     atomic.Int32 // in a row
+	// conflictRevision is the roster's revision in the last action that met a concurrent change.
+	conflictRevision atomic.Int64
 
 	departure departure
 	pinger    *pinger
@@ -79,8 +81,8 @@ type Watcher struct {
 	lastRead time.Time
 	gone     []string
 	running  *job
-	// recovered is survival.View.Recovered.
-	recovered string
+	// recovered is the recovery that survival.View.Recovered names, or nil.
+	recovered *job
 	healthy   map[string]time.Duration
 	// rosterRevision is that of the last round. It was first read at rosterSince.
 	rosterRevision int64
@@ -97,7 +99,9 @@ func (w *Watcher) Prepared() *Watcher {
 
 // job is an action in progress.
 type job struct {
-	action       survival.Action
+	action survival.Action
+	// leftMillis identifies the outage of the action's region.
+	leftMillis   int64
 	cancel       context.CancelFunc
 	ended        <-chan struct{}
 	hasSucceeded atomic.Bool
@@ -110,6 +114,13 @@ func (j *job) hasEnded() bool {
 	default:
 		return false
 	}
+}
+
+// stillHolds reports whether a recovered region is healthy, and still in the same outage.
+func (j *job) stillHolds(view survival.View) bool {
+	region := j.action.Region
+	isHealthy := slices.ContainsFunc(view.Regions, func(h survival.Health) bool { return h.Name == region && h.Healthy > 0 })
+	return isHealthy && view.Roster.IsOut(region) && view.Roster.Regions[region].LeftMillis == j.leftMillis
 }
 
 // Survives reports whether the last round has found nothing against surviving a region.
@@ -308,17 +319,15 @@ func (w *Watcher) start(ctx context.Context, background *sync.WaitGroup, view su
 	hasEnded := w.running == nil || w.running.hasEnded()
 	if hasEnded && w.running != nil {
 		if j := w.running; j.action.Kind == survival.Recover && j.hasSucceeded.Load() {
-			w.recovered = j.action.Region
+			w.recovered = j
 		}
 		w.running = nil
 	}
-	isRecovered := func(h survival.Health) bool {
-		return h.Name == w.recovered && h.Healthy > 0 && view.Roster.IsOut(h.Name)
+	if w.recovered != nil && w.recovered.stillHolds(view) {
+		view.Recovered = w.recovered.action.Region
+	} else {
+		w.recovered = nil
 	}
-	if !slices.ContainsFunc(view.Regions, isRecovered) {
-		w.recovered = ""
-	}
-	view.Recovered = w.recovered
 	action := survival.Decide(view)
 	if !hasEnded {
 		if !action.Interrupts(w.running.action) && !view.Outdates(w.running.action) {
@@ -332,7 +341,7 @@ func (w *Watcher) start(ctx context.Context, background *sync.WaitGroup, view su
 		return
 	}
 	ctx, cancel := context.WithCancel(ctx)
-	j := &job{action: action, cancel: cancel, ended: ctx.Done()}
+	j := &job{action: action, leftMillis: view.Roster.Regions[action.Region].LeftMillis, cancel: cancel, ended: ctx.Done()}
 	w.running = j
 	background.Go(func() {
 		j.hasSucceeded.Store(w.perform(ctx, action, view, roster))
@@ -368,7 +377,8 @@ func (w *Watcher) perform(ctx context.Context, action survival.Action, view surv
 		w.setProblem("")
 		w.failures.Store(0)
 		return true
-	case ctx.Err() != nil, errors.Is(err, arbiter.ErrChanged): // The next round decides again from the newer state.
+	// The next round decides again from the newer state. A conflict that recurs at the same roster is a failure.
+	case ctx.Err() != nil, errors.Is(err, arbiter.ErrChanged) && w.conflictRevision.Swap(roster.Rev) != roster.Rev:
 		log.Info("an automatic step was interrupted", "err", err)
 	default:
 		log.Error("an automatic step has failed; retrying", "err", err)
