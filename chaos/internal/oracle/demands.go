@@ -13,6 +13,8 @@ const (
 	MidTakeover Exception = "a survivor has failed during its takeover"
 	// DeadUnusedPart means that a region that may be out has a Harmless fault. Its promotion waits for all of its participants.
 	DeadUnusedPart Exception = "an unused participant delays a promotion"
+	// UnconfirmedDatabase means that a region went down before it could confirm another's restarted database. It must then return.
+	UnconfirmedDatabase Exception = "a restarted database awaits a silent region"
 )
 
 // Demand is a period in which requests must be served.
@@ -48,7 +50,7 @@ func (s Schedule) Demands(end time.Duration) (demands []Demand) {
 	for i, from := range changes[:len(changes)-1] {
 		until, faults := changes[i+1], s.active(from)
 		t.begin(from, faults)
-		d := Demand{From: s.settledAt(from), Until: until, Exception: t.exception(faults)}
+		d := Demand{From: s.settledAt(from), Until: until, Exception: t.exception(from, faults)}
 		if d.From < d.Until && t.couldServe(from, faults) {
 			demands = append(demands, d)
 		}
@@ -90,22 +92,38 @@ func (s Schedule) settledAt(at time.Duration) time.Duration {
 	return at + bound + s.Slack
 }
 
-func (t timeline) exception(faults []Fault) Exception {
+func (t timeline) exception(at time.Duration, faults []Fault) Exception {
 	for _, f := range faults {
-		if f.mayPutOut(f.Region) && t.isUnsettled(f.From) {
+		if f.mayPutOut(f.Region) && t.mayBeTakingOver(f.Region, f.From) {
 			return MidTakeover
 		}
 		if h := t.regions[f.Region]; f.Kind == Harmless && h != nil && h.mayBeOut {
 			return DeadUnusedPart
 		}
+		if f.Kind == Down && t.leavesUnconfirmed(f, at) {
+			return UnconfirmedDatabase
+		}
 	}
 	return ""
 }
 
-// isUnsettled reports whether the deployment may still be reacting to the start or the end of an earlier fault.
-func (s Schedule) isUnsettled(at time.Duration) bool {
-	isRecent := func(change time.Duration) bool { return change < at && at < s.settledAt(change) }
+// mayBeTakingOver reports whether a region may still be reacting to a change after which another region had a fault.
+func (s Schedule) mayBeTakingOver(region string, at time.Duration) bool {
+	hitsAnother := func(f Fault) bool {
+		return slices.ContainsFunc(s.Regions, func(other string) bool { return other != region && f.mayPutOut(other) })
+	}
+	isRecent := func(change time.Duration) bool {
+		return change < at && at < s.settledAt(change) && slices.ContainsFunc(s.active(change), hitsAnother)
+	}
 	return slices.ContainsFunc(s.Faults, func(f Fault) bool { return isRecent(f.From) || isRecent(f.Until) })
+}
+
+// leavesUnconfirmed reports whether another region's database has restarted during an outage, or just before it.
+func (s Schedule) leavesUnconfirmed(outage Fault, at time.Duration) bool {
+	return slices.ContainsFunc(s.Faults, func(f Fault) bool {
+		hasRestarted := f.RestartsDatabase && f.Region != outage.Region && f.Until <= at
+		return hasRestarted && outage.From < f.Until+secondFaultBound+s.Slack
+	})
 }
 
 func (t timeline) begin(at time.Duration, faults []Fault) {

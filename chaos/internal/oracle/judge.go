@@ -28,6 +28,8 @@ const (
 type Verdict struct {
 	// Judged periods were served, or are in Violations. Inconclusive ones had too few requests.
 	Judged, Inconclusive int
+	// UnderFault counts the judged periods in which a fault lasted.
+	UnderFault int
 	// Excepted counts the periods that were not served, and had an exception.
 	Excepted   map[Exception]int
 	Violations []string
@@ -43,6 +45,9 @@ func (s Schedule) Judge(requests []Request, end, limit time.Duration) Verdict {
 			verdict.Excepted[d.Exception]++
 		case isConclusive:
 			verdict.Judged++
+			if len(s.active(d.From)) > 0 {
+				verdict.UnderFault++
+			}
 			verdict.Violations = append(verdict.Violations, failures...)
 		default:
 			verdict.Inconclusive++

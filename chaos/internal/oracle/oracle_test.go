@@ -46,6 +46,12 @@ func TestDemands(t *testing.T) {
 		"it returns without disks":    {[]Fault{fault(LostDisks, "east", 10, 100), fault(Down, "west", 110, 1000)}, []Demand{demand(16, 100)}},
 		"it has had time to rejoin": {[]Fault{fault(LostDisks, "east", 10, 100), fault(Down, "west", 200, 1000)},
 			[]Demand{demand(16, 100), demand(120, 200), demand(206, 1000)}},
+		"the survivor fails during the rejoin": {[]Fault{fault(Down, "east", 10, 100), fault(Down, "west", 103, 1000)},
+			[]Demand{demand(16, 100), demand(123, 1000)}},
+		"an operator fails a dead region over": {[]Fault{fault(Down, "east", 10, 1000), fault(Moved, "east", 11, 1000)}, []Demand{demand(31, 1000)}},
+		"the survivor dies before it confirms a database": {
+			[]Fault{{Kind: Down, Region: "east", From: 10 * s, Until: 100 * s, RestartsDatabase: true}, fault(Down, "west", 103, 1000)},
+			[]Demand{demand(16, 100), {From: 123 * s, Until: 1000 * s, Exception: UnconfirmedDatabase}}},
 		"the survivor fails at once": {[]Fault{fault(Down, "east", 10, 100), fault(Down, "west", 14, 1000)},
 			[]Demand{{From: 120 * s, Until: 1000 * s, Exception: MidTakeover}}},
 	} {
@@ -76,11 +82,36 @@ func TestJudge(t *testing.T) {
 			requests = append(requests, Request{"payment", sent, c.answer(sent)})
 		}
 		got := killed.Judge(requests, 100*s, s)
-		if violations := strings.Join(got.Violations, "\n"); got.Judged != 1 || (violations == "") != (c.want == "") || !strings.Contains(violations, c.want) {
+		if violations := strings.Join(got.Violations, "\n"); got.Judged != 1 || got.UnderFault != 1 || (violations == "") != (c.want == "") || !strings.Contains(violations, c.want) {
 			t.Errorf("%s: got %+v, want %q", name, got, c.want)
 		}
 	}
 	if got := killed.Judge([]Request{{"payment", 50 * s, 50 * s}}, 100*s, s); got.Judged != 0 || got.Inconclusive != 1 {
 		t.Errorf("with one request: got %+v, want no judgement", got)
+	}
+}
+
+func TestResumption(t *testing.T) {
+	for name, c := range map[string]struct {
+		isLate func(second int) bool
+		want   time.Duration
+	}{
+		"no request is late":      {func(int) bool { return false }, 0},
+		"an outage":               {func(n int) bool { return n < 57 }, 7 * s},
+		"one late request in 20":  {func(n int) bool { return n < 57 || n == 100 }, 7 * s},
+		"it fails again":          {func(n int) bool { return n < 57 || n == 100 || n == 110 }, 61 * s},
+		"one in ten remains late": {func(n int) bool { return n%10 == 0 }, Forever},
+	} {
+		var requests []Request
+		for n := range 200 {
+			sent, took := time.Duration(n)*s, 2*s
+			if n >= 50 && c.isLate(n) {
+				took = 3*s + 1
+			}
+			requests = append(requests, Request{"refund", sent, sent + took}, Request{"payment", sent, sent})
+		}
+		if got := Resumption(requests, Limits(requests, 0, 50*s), 50*s, 200*s); got != c.want {
+			t.Errorf("%s: got %v, want %v", name, got, c.want)
+		}
 	}
 }
