@@ -18,6 +18,8 @@ type Shape struct {
 	Rate int
 	// Hold lets nothing come until the next shape: a link that is clogged.
 	Hold bool
+	// Loss is the share of packets that are lost, below 1. Each loss delays the connection by TCP's retransmission timeout.
+	Loss float64
 }
 
 func (s Shape) plain() bool { return s == Shape{} }
@@ -34,6 +36,9 @@ const (
 func (k *Link) Shape(d Direction, s Shape) error {
 	if s.Delay < 0 || s.Jitter < 0 || s.Rate < 0 {
 		return fmt.Errorf("shape %+v: nothing comes before it was sent", s)
+	}
+	if s.Loss < 0 || s.Loss >= 1 {
+		return fmt.Errorf("shape %+v: the loss must be at least 0 and below 1", s)
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -69,6 +74,7 @@ type line struct {
 type onTheWay struct {
 	sent   time.Time
 	chance float64 // of the jitter, drawn once
+	luck   float64 // against the loss, drawn once
 	b      []byte
 }
 
@@ -96,7 +102,7 @@ func (l *line) put(b []byte) (int, error) {
 	if l.err != nil {
 		return 0, l.err
 	}
-	l.waiting = append(l.waiting, onTheWay{time.Now(), rand.Float64(), append([]byte(nil), b...)})
+	l.waiting = append(l.waiting, onTheWay{time.Now(), rand.Float64(), 1 - rand.Float64(), append([]byte(nil), b...)})
 	l.bytes += len(b)
 	l.moved.Broadcast()
 	return len(b), nil
@@ -158,7 +164,7 @@ func (l *line) run() {
 func (l *line) due(w onTheWay, bytes int) (int, bool) {
 	for {
 		s, reshaped := l.k.shape(l.d)
-		n, at := bytes, w.sent.Add(s.Delay+time.Duration(w.chance*float64(s.Jitter)))
+		n, at := bytes, w.sent.Add(s.Delay+time.Duration(w.chance*float64(s.Jitter))+s.retransmissions(w.luck))
 		if s.Rate > 0 {
 			n = min(n, max(1, int(float64(s.Rate)*portion.Seconds())))
 			if thin := l.k.turn(l.d, n, s.Rate); thin.After(at) {
