@@ -57,6 +57,9 @@ func (r *Result) Record(o schedules.Outcome) {
 	r.Recovered = fault.Evidence{What: o.Compared}
 	r.InFlight, r.Ops, r.Unknown = o.InFlight, int(o.Counts[schedules.Attempts]), int(o.Counts[schedules.Unanswered])
 	r.Measure(o.Trace)
+	if o.Unproven != "" {
+		r.inconclusive("%s", o.Unproven)
+	}
 	if v, ok := errors.AsType[*schedules.Violation](o.Err); ok {
 		r.Checks = append(r.Checks, check.Broken(v.Expected, v.Err))
 	} else if errors.Is(o.Err, schedules.ErrNoEffect) {

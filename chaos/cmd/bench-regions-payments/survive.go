@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,7 +10,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lockstep-tx/lockstep/chaos/internal/bench"
 	"github.com/lockstep-tx/lockstep/chaos/internal/schedules"
 	"github.com/lockstep-tx/lockstep/chaos/proc"
 )
@@ -18,32 +18,71 @@ import (
 
 type surviveCmd struct {
 	Rows      []string      `help:"Measure only these of ${enum}." enum:"${rows}" placeholder:"ROW"`
-	Rate      int           `help:"Payments offered per second." default:"30"`
+	Rate      int           `help:"Requests offered per second, over all routes. It should leave a third of the CPU idle." default:"30"`
 	RoundTrip time.Duration `help:"Round trip between any two of the three sites." default:"80ms"`
-	LongRows  time.Duration `help:"Duration of the flapping link and of the overload." default:"10m"`
+	LongRows  time.Duration `help:"Duration of the flapping link, the overload and the busy machine." default:"10m"`
 	HangAfter time.Duration `help:"Fail a row if a single step takes longer than this." default:"5m"`
 	Verbose   bool          `help:"Print each step."`
 }
 
+// survivalRow has a row's targets. A duration of 0 means that there is none.
 type survivalRow struct {
 	name string
-	// within is the target for every route, or 0 if there is none.
-	within time.Duration
+	// outage defaults to the name, and seconds is the schedule's.
+	outage  string
+	seconds int
+	// resumption, rejoin and move are the targets of those schedules.Measures.
+	resumption, rejoin, move time.Duration
+	// isLong rows last for --long-rows. In an isPlanned row no request may fail.
+	isLong, isPlanned bool
 }
 
 const (
-	regionLossTarget  = 15 * time.Second
-	partialLossTarget = 45 * time.Second
-	rejoinWaitTarget  = 3 * time.Second
+	regionLossTarget  = 6 * time.Second
+	partialLossTarget = 12 * time.Second
+	grayTarget        = 30 * time.Second
+	survivorTarget    = 20 * time.Second
+	rejoinTarget      = 40 * time.Second
+	moveTarget        = 15 * time.Second
+	moveWaitTarget    = 2 * time.Second
+	leastIdle         = 1.0 / 3
 )
 
 // survivalRows are named after their outages. The suffix -back swaps the regions.
+// A timeline lasts somewhat longer than its target, and is extended if service has not resumed by then.
 var survivalRows = []survivalRow{
-	{"kill", regionLossTarget}, {"freeze", regionLossTarget}, {"isolation", regionLossTarget},
-	{"database", partialLossTarget}, {"link", partialLossTarget}, {"one-way-link", partialLossTarget}, {"one-way-link-back", partialLossTarget},
-	{"old-disks", regionLossTarget}, {"disks", regionLossTarget}, {"expired", regionLossTarget}, {"expired-disks", regionLossTarget},
-	{"after-rejoin", regionLossTarget}, {"failback-source", regionLossTarget}, {"failback-target", regionLossTarget},
-	{"outdated", 0}, {"flapping", 0}, {"rolling-restart", 0}, {"overload", 0}, {"no-majority", 0},
+	{name: "kill", resumption: regionLossTarget},
+	{name: "freeze", resumption: regionLossTarget},
+	{name: "isolation", resumption: regionLossTarget},
+	{name: "database", resumption: partialLossTarget},
+	{name: "hung-database", seconds: 25, resumption: partialLossTarget},
+	{name: "link", resumption: partialLossTarget},
+	{name: "one-way-link", resumption: partialLossTarget},
+	{name: "one-way-link-back", resumption: partialLossTarget},
+	{name: "slow-database", seconds: 45, resumption: grayTarget},
+	{name: "intermittent-database", seconds: 60, resumption: grayTarget}, // Two cycles show whether the slots return too early.
+	{name: "lossy", seconds: 45, resumption: grayTarget},
+	{name: "promotion", resumption: survivorTarget},
+	{name: "survivor-hung", seconds: 30, resumption: survivorTarget},
+	{name: "survivor-rolled-back", seconds: 30, resumption: survivorTarget},
+	{name: "survivor-during-rejoin", seconds: 30, resumption: survivorTarget},
+	{name: "rejoin", outage: "kill", seconds: 60, resumption: regionLossTarget, rejoin: rejoinTarget, move: moveTarget},
+	{name: "drain", seconds: 5, move: moveTarget, isPlanned: true},
+	{name: "draining-restart", seconds: 5, move: moveTarget, isPlanned: true},
+	{name: "draining-rolling-restart", seconds: 5, move: moveTarget, isPlanned: true},
+	{name: "old-disks", resumption: regionLossTarget},
+	{name: "disks", resumption: regionLossTarget},
+	{name: "expired", resumption: regionLossTarget},
+	{name: "expired-disks", resumption: regionLossTarget},
+	{name: "after-rejoin", resumption: regionLossTarget},
+	{name: "failback-source", resumption: regionLossTarget},
+	{name: "failback-target", resumption: regionLossTarget},
+	{name: "outdated"},
+	{name: "rolling-restart"},
+	{name: "no-majority"},
+	{name: "flapping", isLong: true},
+	{name: "overload", isLong: true},
+	{name: "busy", isLong: true},
 }
 
 func survivalRowNames() string {
@@ -63,8 +102,8 @@ func (c *surviveCmd) Run(ctx context.Context, shared *common) (failures error) {
 		return err
 	}
 	fmt.Printf("%s with a member at each of three sites; %s\n", proc.LinkedTopology, strings.Join(proc.SurviveFlags, " "))
-	fmt.Printf("round trip %v; %d payments offered a second, at most %d in flight (both times %d in the overload); long rows last %v\n",
-		c.RoundTrip, c.Rate, schedules.MostInFlight, schedules.OverloadFactor, c.LongRows)
+	fmt.Printf("round trip %v; %d requests offered a second (times %d in the overload), at most %d in flight; long rows last %v\n",
+		c.RoundTrip, c.Rate, schedules.OverloadFactor, schedules.InFlightSeconds*c.Rate, c.LongRows)
 	for _, row := range survivalRows {
 		if ctx.Err() != nil || len(c.Rows) > 0 && !slices.Contains(c.Rows, row.name) {
 			continue
@@ -80,13 +119,14 @@ func (c *surviveCmd) Run(ctx context.Context, shared *common) (failures error) {
 
 func (c *surviveCmd) schedule(row survivalRow) schedules.Schedule {
 	region, peer := "east", "west"
-	outage, isSwapped := strings.CutSuffix(row.name, "-back")
+	outage, isSwapped := strings.CutSuffix(cmp.Or(row.outage, row.name), "-back")
 	if isSwapped {
 		region, peer = peer, region
 	}
 	s := schedules.OneOutage(1, outage, region, peer)
 	s.Rate, s.RoundTripMillis = c.Rate, int(c.RoundTrip.Milliseconds())
-	if outage == "flapping" || outage == "overload" {
+	s.Scenarios[0].Seconds = row.seconds
+	if row.isLong {
 		s.Scenarios[0].Seconds = int(c.LongRows.Seconds())
 	}
 	return s
@@ -113,38 +153,4 @@ func (c *surviveCmd) measure(ctx context.Context, shared *common, row survivalRo
 		return err
 	}
 	return os.RemoveAll(dir)
-}
-
-// report judges no target of a row that has failed, because its figures are incomplete.
-func (row survivalRow) report(targets *bench.Targets, o schedules.Outcome) {
-	figure := func(what, format string, got, most float64, hasTarget bool) {
-		if !hasTarget || o.Err != nil {
-			fmt.Printf("  %-60s %s\n", what, fmt.Sprintf(format, got))
-			return
-		}
-		want := "at most " + fmt.Sprintf(format, most)
-		if got <= most {
-			want += "  met"
-		}
-		targets.Report("  "+what, fmt.Sprintf(format, got), want, got <= most)
-	}
-	duration := func(what string, got, most time.Duration) {
-		if got > 0 {
-			figure(what, "%.1f s", got.Seconds(), most.Seconds(), most > 0)
-		}
-	}
-	m := o.Measures
-	if ran := m.Load.Ran.Seconds(); ran > 0 {
-		fmt.Printf("  %.1f payments a second achieved of %.1f offered, over %.0f s that include the fault\n", float64(m.Load.Paid)/ran, float64(m.Load.Offered)/ran, ran)
-	}
-	duration("until every account has paid", m.EveryAccount, row.within)
-	duration("until every account has used every route", m.EveryRoute, row.within)
-	duration("those requests without a fault", m.Probe, 0)
-	duration("from the return until the deployment is protected", m.Rejoin, 0)
-	duration("longest wait of a payment during rejoin and failback", m.Load.LongestWait, rejoinWaitTarget)
-	if o.Err == nil {
-		most, isLimited := o.Fault.MostFailovers()
-		figure("failovers", "%.0f", float64(o.Counts[schedules.Failovers]), float64(most), isLimited)
-		figure("lost acknowledged requests (all balances match the answers)", "%.0f", 0, 0, true)
-	}
 }

@@ -18,7 +18,7 @@ import (
 
 type exploreCmd struct {
 	paymentFlags
-	Survive   survivalMode  `help:"With region: draw outages that the coordinators must handle without an operator, on two and three regions in turn." placeholder:"region"`
+	Survive   survivalMode  `help:"With region: draw outages, gray and overlapping faults and operators' commands, on two and three regions in turn. Requests must be served while the faults last." placeholder:"region"`
 	For       time.Duration `help:"Start no further schedule after this time. Each schedule uses the next seed." default:"30m"`
 	ShrinkFor time.Duration `help:"Time limit for shrinking a failed schedule; a run in progress finishes. With 0, the schedule is only saved." default:"15m"`
 }

@@ -19,10 +19,15 @@ func (m survivalMode) Validate() error {
 	return nil
 }
 
-// automaticSteps says what the coordinators have completed in some scenarios.
+// automaticSteps says what the coordinators have completed in some scenarios, and how many of those runs the oracle has judged.
 func automaticSteps(results []scenario.Result) string {
+	return totals(results, schedules.Failovers, schedules.Rejoins, schedules.Promotions) +
+		"; runs of the oracle: " + totals(results, schedules.Judged, schedules.Inconclusive, schedules.Excepted)
+}
+
+func totals(results []scenario.Result, counts ...string) string {
 	var parts []string
-	for _, name := range []string{schedules.Failovers, schedules.Rejoins, schedules.Promotions} {
+	for _, name := range counts {
 		var n int64
 		for _, res := range results {
 			n += res.Effective.Counts[name]

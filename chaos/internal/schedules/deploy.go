@@ -26,6 +26,9 @@ func (p *player) deploy(ctx context.Context) (err error) {
 	if p.Survives() {
 		flags = append(flags, proc.SurviveFlags...)
 	}
+	if p.hasEvent(drainingStopEvent) {
+		flags = append(flags, drainOnStop)
+	}
 	if p.ArbiterBudgetMib > 0 {
 		flags = append(flags, "--arbiter-budget-mib", fmt.Sprint(p.ArbiterBudgetMib))
 	}
@@ -51,6 +54,11 @@ func (p *player) deploy(ctx context.Context) (err error) {
 	p.closers = append(p.closers, p.d.Close)
 	if err != nil {
 		return err
+	}
+	if p.hasEvent(unusedOutage) {
+		if err := p.startUnusedParticipant(ctx); err != nil {
+			return err
+		}
 	}
 	if err := p.openAccounts(ctx); err != nil || p.RoundTripMillis == 0 {
 		return err

@@ -29,6 +29,9 @@ var ErrNoEffect = errors.New("no proven effect")
 
 // inject starts a fault, waits for its effect, plays the faults that it contains, and heals it. After an error nothing is healed.
 func (p *player) inject(ctx context.Context, f Fault) error {
+	if p.Survives() {
+		defer p.service.noteFaults(describe(f.Kind, f.Region, f.To)...)()
+	}
 	return p.recorder.During(f.label(), func() error { return p.injectByKind(ctx, f) })
 }
 

@@ -70,8 +70,8 @@ func (p *player) everyRoutePays(ctx context.Context) error {
 
 // startClients gives each pair of regions its own clients, so a fault that blocks some of them leaves the others paying.
 func (p *player) startClients(ctx context.Context) (stop func()) {
-	if p.Rate > 0 {
-		return startAll(ctx, []func(context.Context){func(ctx context.Context) { p.offer(ctx, p.Rate, MostInFlight) }})
+	if rate := p.openRate(); rate > 0 {
+		return startAll(ctx, []func(context.Context){func(ctx context.Context) { p.offer(ctx, rate, InFlightSeconds*rate) }})
 	}
 	var each []func(context.Context)
 	all := p.d.All()
@@ -148,6 +148,7 @@ func (p *player) sendOnce(ctx context.Context, o *order) history.Value {
 
 // sendUntilAnswered repeats a request in one region after another. It returns history.None only when ctx ends.
 func (p *player) sendUntilAnswered(ctx context.Context, o *order) history.Value {
+	defer p.service.noteRequest(o.name)()
 	for bench.Sleep(ctx, tick-time.Since(p.began)%tick) == nil {
 		value := p.sendOnce(ctx, o)
 		// Repeats of answered requests are not watched: they are quick, so they would hide that other clients get no answer.

@@ -221,22 +221,34 @@ func (p *player) failOver(ctx context.Context, from, to, policy string, flags ..
 
 // restartRegion runs the statements before it starts the service and the coordinator. Those may then not become ready.
 func (p *player) restartRegion(ctx context.Context, region *proc.Region, statements ...string) error {
+	if len(statements) > 0 {
+		return p.launchRegion(ctx, region, statements...)
+	}
+	if err := p.startStores(ctx, region); err != nil {
+		return err
+	}
+	if err := errors.Join(region.Wallet.Start(ctx), region.Coordinators[0].Start(ctx)); err != nil {
+		return &Violation{"the failed region starts again", err}
+	}
+	return nil
+}
+
+// launchRegion is restartRegion without waiting for the service and the coordinator.
+func (p *player) launchRegion(ctx context.Context, region *proc.Region, statements ...string) error {
+	if err := p.startStores(ctx, region); err != nil {
+		return err
+	}
+	return errors.Join(p.execute(ctx, region, statements...), region.Wallet.Launch(), region.Coordinators[0].Launch())
+}
+
+func (p *player) startStores(ctx context.Context, region *proc.Region) error {
 	p.recorder.Step(region.Name + " restarts")
 	var stores errgroup.Group
 	stores.Go(func() error { return p.startDatabase(ctx, region) })
 	for _, broker := range brokersOf(region) {
 		stores.Go(func() error { return broker.Start(ctx) })
 	}
-	if err := stores.Wait(); err != nil {
-		return err
-	}
-	if len(statements) > 0 {
-		return errors.Join(p.execute(ctx, region, statements...), region.Wallet.Launch(), region.Coordinators[0].Launch())
-	}
-	if err := errors.Join(region.Wallet.Start(ctx), region.Coordinators[0].Start(ctx)); err != nil {
-		return &Violation{"the failed region starts again", err}
-	}
-	return nil
+	return stores.Wait()
 }
 
 func (p *player) recoverRegion(ctx context.Context, f Fault, flags ...string) error {

@@ -51,6 +51,8 @@ type Outcome struct {
 	InFlight int
 	Seconds  float64
 	Measures Measures
+	// Unproven says why a failed check does not count.
+	Unproven string
 	Trace    availability.Trace
 	// Err is a *Violation, or else a failure of the suite.
 	Err error
@@ -83,6 +85,8 @@ type player struct {
 	// unready says, by index, whether a region has failed its latest health check.
 	unready      sync.Map
 	keepFinished time.Duration
+	// unused has, by region, the processes of a participant that no request uses.
+	unused map[string]*proc.Node
 	// cycle is the business day that payouts settle, and zone is its time zone.
 	cycle, zone string
 	// payoutRounds is the number of scenarios that have had payouts.
@@ -100,6 +104,7 @@ type player struct {
 	status    *truth.Watcher
 	recorder  availability.Recorder
 	meter     loadMeter
+	service   *serviceLog
 	loadBegan time.Time
 	inFlight  atomic.Int64
 	// sending is read-locked during each request of the load.
@@ -118,7 +123,8 @@ type player struct {
 
 func newPlayer(s Schedule, setup Setup) *player {
 	p := &player{Schedule: s, Setup: setup, d: setup.Wallets, began: time.Now(), opening: map[string]int64{}, counts: map[string]int64{}, faultStarted: func() {}}
-	p.http.Client = &http.Client{Timeout: time.Minute, Transport: &http.Transport{MaxIdleConnsPerHost: OverloadFactor * MostInFlight}}
+	p.http.Client = &http.Client{Timeout: time.Minute, Transport: &http.Transport{MaxIdleConnsPerHost: overloadInFlight}}
+	p.service = &serviceLog{began: p.began}
 	p.cycle, p.zone = businessDay(p.began)
 	return p
 }
@@ -168,6 +174,7 @@ func (p *player) playScenarios(ctx context.Context, report func(Outcome)) error 
 		p.recorder.Reset()
 		began := time.Now()
 		p.counts = map[string]int64{}
+		p.service = &serviceLog{began: began}
 		p.closing = map[string]map[string]int64{}
 		p.outcome = Outcome{Fault: f, Counts: p.counts}
 		p.outcome.Err = p.scenario(ctx, f, i == len(p.Scenarios)-1)
@@ -282,7 +289,7 @@ func (p *player) underLoad(ctx context.Context, f Fault, batches int) error {
 	}
 	if err := p.await(ctx, "the load has refunds, batches and requests in flight", func() error {
 		p.outcome.InFlight = int(p.inFlight.Load())
-		return need(p.Rate > 0 || p.counted(refunded) > 0 && p.batches() > batches && p.outcome.InFlight > 0,
+		return need(p.openRate() > 0 || p.counted(refunded) > 0 && p.batches() > batches && p.outcome.InFlight > 0,
 			"%d refunds, %d batches, %d in flight", p.counted(refunded), p.batches()-batches, p.outcome.InFlight)
 	}); err != nil {
 		return err

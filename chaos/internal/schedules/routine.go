@@ -38,7 +38,7 @@ func (s Schedule) WithRoutineWork(volumes, clocks bool) Schedule {
 		// Backups and standbys do not fit on a volume.
 		needsRoom := func(f Fault) bool {
 			replacesDisks := slices.Contains([]string{disksOutage, oldDisksOutage, expiredDisksOutage, unreplicatedOutage}, f.Outage)
-			return f.Region == region && (f.Restored || replacesDisks || slices.Contains(disasters, f.Kind))
+			return f.rollsBack(region) || f.Region == region && (f.Restored || replacesDisks || slices.Contains(disasters, f.Kind))
 		}
 		isImpossible := map[string]bool{
 			fullDisk:   !volumes || slices.ContainsFunc(s.Scenarios, needsRoom),

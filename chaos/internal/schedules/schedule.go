@@ -94,7 +94,7 @@ type Schedule struct {
 	AllRequests bool `json:"all_requests,omitempty"`
 	// ArbiterBudgetMib is the coordinators' --arbiter-budget-mib.
 	ArbiterBudgetMib int `json:"arbiter_budget_mib,omitempty"`
-	// Rate replaces the clients with an open load of so many payments a second.
+	// Rate replaces the clients with an open load of so many requests a second.
 	Rate int `json:"rate,omitempty"`
 	// RoundTripMillis delays the traffic between any two sites.
 	RoundTripMillis int `json:"round_trip_ms,omitempty"`
@@ -112,7 +112,7 @@ type Fault struct {
 	During []Fault `json:"during,omitempty"`
 	// Step is the number of progress lines of a handover or recovery to skip before During starts.
 	Step int `json:"step,omitempty"`
-	// Seconds is the least duration of a fault that the suite heals.
+	// Seconds is the least duration of a fault that the suite heals. In a timeline, it is how long the last state lasts.
 	Seconds int `json:"seconds,omitempty"`
 	// Allow fails over with --at-risk allow instead of block.
 	Allow bool `json:"allow,omitempty"`
@@ -130,6 +130,8 @@ type Fault struct {
 	Drift bool `json:"drift,omitempty"`
 	// Outage replaces the kill of a survive scenario with one of survivedOutages.
 	Outage string `json:"outage,omitempty"`
+	// Timeline has the events of the outage "timeline".
+	Timeline []Event `json:"timeline,omitempty"`
 	// EveryColumn makes drift try all alterations of each table instead of one.
 	EveryColumn bool `json:"every_column,omitempty"`
 	// atRisk is the runbook's value of --at-risk, with any flags that it needs.
@@ -148,6 +150,9 @@ func (f Fault) String() string {
 		if option.set {
 			text += ", " + option.name
 		}
+	}
+	for _, e := range f.Timeline {
+		text += ", " + e.Kind + " " + e.Region
 	}
 	var during []string
 	for _, inner := range f.During {
@@ -224,6 +229,8 @@ func validateFaults(faults []Fault, regions, kinds []string) error {
 			return fmt.Errorf(`%s: "partitioned" requires a %s without "during"`, f, promotedStandby)
 		case f.Unreplicated && (f.Kind != promotedAsynchronous || len(f.During) > 0):
 			return fmt.Errorf(`%s: "unreplicated" requires a %s without "during"`, f, promotedAsynchronous)
+		case len(f.Timeline) > 0 && f.Kind != survive:
+			return fmt.Errorf(`%s: "timeline" requires %s`, f, survive)
 		case f.Outage != "" && f.Kind != survive:
 			return fmt.Errorf(`%s: "outage" requires %s`, f, survive)
 		case f.Aborted && f.Kind != diskLoss:

@@ -1,7 +1,6 @@
 package schedules
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -12,19 +11,9 @@ import (
 	"github.com/lockstep-tx/lockstep/chaos/proc"
 )
 
-// This file has the steps of a scenario under lockstep serve --survive region. Its only commands are reads.
+// This file has the steps of a scenario under lockstep serve --survive region.
 
-// Measures are the figures of a survive scenario. A duration is the longest of its kind, or 0 if there was none.
-type Measures struct {
-	// EveryAccount is the time from a fault until every account had paid. EveryRoute lasts until each had then used every route.
-	// If the fault must stop all payments, both start when the failed processes run again.
-	EveryAccount, EveryRoute time.Duration
-	// Rejoin is the time from a region's return until the deployment was protected again.
-	Rejoin time.Duration
-	// Probe is the time that the requests of EveryRoute take without a fault. It and Load require Schedule.Rate.
-	Probe time.Duration
-	Load  LoadMeasures
-}
+const takesAllSlots = "the current regions take all slots without a command"
 
 // unattended is a survive scenario in progress.
 type unattended struct {
@@ -38,30 +27,33 @@ type unattended struct {
 // survive plays a scenario. stopClients ends the running load.
 func (p *player) survive(ctx context.Context, f Fault, stopClients func()) error {
 	u := &unattended{player: p, Fault: f, stopClients: stopClients}
+	starvation := watchStarvation(ctx)
 	defer func() {
 		u.stopClients()
 		p.outcome.Measures.Load = p.meter.take()
+		if why := starvation(); p.Rate == 0 { // The benchmark reports a missed target instead.
+			p.judgeService(why)
+		}
 	}()
 	for _, step := range []func(context.Context) error{u.warmUp, u.playOutage, p.everyRoutePays, p.countSteps} {
 		if err := step(ctx); err != nil {
 			return err
 		}
 	}
-	if most, isLimited := f.MostFailovers(); isLimited && p.Rate == 0 && p.counted(Failovers) > most { // The benchmark reports a missed target instead.
+	if most, isLimited := f.MostFailovers(); isLimited && p.Rate == 0 && p.counted(Failovers) > most {
 		return &Violation{"no region is failed over without need", fmt.Errorf("%d failovers, want at most %d", p.counted(Failovers), most)}
 	}
 	return nil
 }
 
 func (u *unattended) warmUp(ctx context.Context) error {
-	if u.Rate == 0 {
-		return u.more(ctx, "the load opens accounts", 2, countOf(accountOpening))
+	if u.Rate > 0 {
+		return u.measureBaseline(ctx)
 	}
-	began := time.Now()
-	err := u.probe(ctx, cmp.Or(u.To, u.Region), began)
-	u.outcome.Measures = Measures{Probe: time.Since(began)}
-	return err
+	return u.more(ctx, "the load opens accounts", 2, countOf(accountOpening))
 }
+
+func (u *unattended) startLoad(ctx context.Context) { u.stopClients = u.startClients(ctx) }
 
 // lose starts an outage of a region, and returns its end once the survivor has passed all checks.
 func (u *unattended) lose(ctx context.Context, kind, region string) (heal func() error, _ error) {
@@ -98,9 +90,7 @@ func (u *unattended) strike(ctx context.Context, o outage) error {
 	if err := bench.Sleep(ctx, time.Duration(u.Seconds)*time.Second-time.Since(began)); err != nil {
 		return err
 	}
-	u.stopClients()
-	u.recorder.Step("clients paused: the suite compares the money")
-	if err := u.compareSurvivor(ctx, u.survivor); err != nil {
+	if err := u.pauseAndCompare(ctx); err != nil {
 		return err
 	}
 	if slices.Contains(expiredOutages, u.Outage) {
@@ -108,8 +98,14 @@ func (u *unattended) strike(ctx context.Context, o outage) error {
 			return err
 		}
 	}
-	u.stopClients = u.startClients(ctx)
+	u.startLoad(ctx)
 	return nil
+}
+
+func (u *unattended) pauseAndCompare(ctx context.Context) error {
+	u.stopClients()
+	u.recorder.Step("clients paused: the suite compares the money")
+	return u.compareSurvivor(ctx, u.survivor)
 }
 
 // awaitSurvivor sets out and survivor. The first current region takes the slots.
@@ -126,15 +122,18 @@ func (u *unattended) awaitSurvivor(ctx context.Context, o outage) error {
 	return nil
 }
 
-// probe measures when a region has served every route for every account.
+// probe waits until a region has served every route for every account. The benchmark's load has all routes, and is measured instead.
 func (u *unattended) probe(ctx context.Context, region string, since time.Time) error {
+	if u.Rate > 0 {
+		return u.measureFailover(ctx, since)
+	}
 	if err := u.forEachAccount(ctx, func(ctx context.Context, buyer, merchant string) error {
 		return u.requireAnswer(ctx, region, u.newPayment(buyer, merchant, 100), history.Committed)
 	}); err != nil {
 		return err
 	}
 	allPaid := time.Since(since)
-	if _, err := u.awaitArbiter(ctx, "the current regions take all slots without a command", proc.Survival.ServesAllSlots); err != nil {
+	if _, err := u.awaitArbiter(ctx, takesAllSlots, proc.Survival.ServesAllSlots); err != nil {
 		return err
 	}
 	if err := u.forEachAccount(ctx, func(ctx context.Context, buyer, merchant string) error {
@@ -142,24 +141,27 @@ func (u *unattended) probe(ctx context.Context, region string, since time.Time) 
 	}); err != nil {
 		return err
 	}
-	m := &u.outcome.Measures
-	m.EveryAccount, m.EveryRoute = max(m.EveryAccount, allPaid), max(m.EveryRoute, time.Since(since))
 	u.effect("in %s, every account had paid after %.1f s, and had used every route after %.1f s", region, allPaid.Seconds(), time.Since(since).Seconds())
 	return nil
 }
 
 // rejoin ends an outage, and waits for the recovery and the failback.
 func (u *unattended) rejoin(ctx context.Context, heal func() error) error {
-	u.meter.watchWaits(true)
 	if err := heal(); err != nil {
 		return err
 	}
 	healed := time.Now()
 	u.say("the outage has ended")
-	if err := u.awaitProtected(ctx); err != nil {
+	if err := u.awaitCurrent(ctx); err != nil {
 		return err
 	}
 	u.outcome.Measures.Rejoin = max(u.outcome.Measures.Rejoin, time.Since(healed))
-	u.effect("the deployment was protected again %.1f s after the return", time.Since(healed).Seconds())
-	return nil
+	u.effect("every region was current %.1f s after the return", time.Since(healed).Seconds())
+	u.meter.watchWaits(true)
+	if u.Rate > 0 && u.out != "" {
+		if err := u.measureFailback(ctx); err != nil {
+			return err
+		}
+	}
+	return u.awaitProtected(ctx)
 }

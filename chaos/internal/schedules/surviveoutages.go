@@ -29,59 +29,75 @@ type outage struct {
 
 // planOutage prepares an outage of one region. peer is the other end of a link, or the second region that dies.
 func (p *player) planOutage(ctx context.Context, kind, name, peer string) (outage, error) {
-	o, err := p.outageByKind(ctx, kind, name, peer)
-	return p.recorded(cmp.Or(kind, kill)+" "+name, o), err
+	kind, region := cmp.Or(kind, killOutage), p.region(name)
+	if kind == oldDisksOutage {
+		if err := p.backUpStores(ctx, region); err != nil {
+			return outage{}, err
+		}
+	}
+	o, err := p.withLeader(ctx, kind, name, p.outageOf(ctx, kind, name, peer))
+	if err == nil && kind == unreplicatedOutage {
+		err = p.payUnreplicated(ctx, region)
+	}
+	return p.recorded(kind+" "+name, o, describe(kind, name, peer)...), err
 }
 
-func (p *player) outageByKind(ctx context.Context, kind, name, peer string) (outage, error) {
+// outageOf leaves the arbiter alone.
+func (p *player) outageOf(ctx context.Context, kind, name, peer string) outage {
 	region := p.region(name)
-	o := outage{failed: []string{name}, fail: func() error { return killRegion(region) }, heal: func() error { return p.restartRegion(ctx, region) }}
+	o := outage{fail: func() error { return killRegion(region) }, heal: func() error { return p.restartRegion(ctx, region) }}
 	switch kind {
-	case databaseOutage:
-		o.fail, o.heal = region.Database.Kill, func() error { return p.startDatabase(ctx, region) }
-		return o, nil
 	case linkOutage:
-		return cutOf(p.linksBetween(name, peer), name, peer), nil
+		return cutOf(p.linksBetween(name, peer), name, peer)
 	case oneWayOutage:
-		return cutOf(p.links(name, peer), name, peer), nil
+		return cutOf(p.links(name, peer), name, peer)
 	case grpcPortOutage, servicePortOutage:
 		port := "/" + strings.TrimSuffix(kind, "-port")
 		isOtherPort := func(k *netproxy.Link) bool { return !strings.Contains(k.Counters().Route, port) }
-		return cutOf(slices.DeleteFunc(p.links(name, peer), isOtherPort), name, peer), nil
-	}
-	member := p.d.Arbiter[p.indexOf(name)]
-	leader := outage{fail: func() error { member.Kill(); return nil }, heal: func() error { return member.Start(ctx) }}
-	switch kind {
+		return cutOf(slices.DeleteFunc(p.links(name, peer), isOtherPort), name, peer)
+	case doubleOutage:
+		second := p.outageOf(ctx, killOutage, peer, "")
+		return outage{failed: []string{name, peer}, fail: together(o.fail, second.fail), heal: together(o.heal, second.heal)}
+	case databaseOutage:
+		o.fail, o.heal = region.Database.Kill, func() error { return p.startDatabase(ctx, region) }
 	case freezeOutage:
-		o, leader = pauseOf(region.Coordinators[0], region.Wallet, region.Broker), pauseOf(member)
+		o = pauseOf(region.Coordinators[0], region.Wallet, region.Broker)
 	case isolationOutage:
-		links := region.ArbiterLinks
-		for _, other := range p.d.All() {
-			links = slices.Concat(links, p.linksBetween(name, other.Name))
-		}
-		o, leader = cutOf(links), pauseOf(member) // To the other sites, a paused member looks like an isolated one.
+		o = cutOf(p.linksOf(region))
 	case disksOutage, expiredDisksOutage:
 		o.heal = func() error { return p.restartBlank(ctx, region) }
 	case oldDisksOutage:
-		if err := p.backUpStores(ctx, region); err != nil {
-			return o, err
-		}
 		o.heal = func() error { return p.restartOnBackup(ctx, region) }
+	}
+	o.failed = []string{name}
+	return o
+}
+
+// withLeader makes a region's member the arbiter's leader, and adds it to an outage of the whole region.
+// If two regions fail, the second's member stays, or the arbiter would have no majority.
+func (p *player) withLeader(ctx context.Context, kind, name string, o outage) (outage, error) {
+	if kind == databaseOutage || len(o.ends) > 0 {
+		return o, nil
+	}
+	member := p.d.Arbiter[p.indexOf(name)]
+	leader := outage{fail: func() error { member.Kill(); return nil }, heal: func() error { return member.Start(ctx) }}
+	if kind == freezeOutage || kind == isolationOutage { // To the other sites, a paused member looks like an isolated one.
+		leader = pauseOf(member)
 	}
 	if err := p.await(ctx, "the arbiter's leader moves to "+name, func() error { return p.d.MoveArbiterLeader(ctx, member) }); err != nil {
 		return o, err
 	}
 	p.effect("%s fails with the arbiter's leader, %s", name, member.Name)
-	o = outage{failed: []string{name}, fail: together(leader.fail, o.fail), heal: together(leader.heal, o.heal)}
-	switch kind {
-	case doubleOutage: // The second region's member stays, or the arbiter would have no majority.
-		o.failed = append(o.failed, peer)
-		o.fail = together(o.fail, func() error { return killRegion(p.region(peer)) })
-		o.heal = together(o.heal, func() error { return p.restartRegion(ctx, p.region(peer)) })
-	case unreplicatedOutage:
-		return o, p.payUnreplicated(ctx, region)
+	return outage{failed: o.failed, fail: together(leader.fail, o.fail), heal: together(leader.heal, o.heal)}, nil
+}
+
+// linksOf returns a region's links to the arbiter, and those to and from all other regions.
+func (p *player) linksOf(region *proc.Region) []*netproxy.Link {
+	links := region.ArbiterLinks
+	for _, other := range p.d.All() {
+		links = slices.Concat(links, p.linksBetween(region.Name, other.Name))
 	}
-	return o, nil
+	return links
 }
 
 func (p *player) linksBetween(a, b string) []*netproxy.Link {
@@ -131,6 +147,7 @@ func (p *player) payUnreplicated(ctx context.Context, region *proc.Region) error
 // backUpStores copies a region's etcd and databases during an orderly restart, and lets the load outdate the copies.
 func (p *player) backUpStores(ctx context.Context, region *proc.Region) error {
 	coordinator := region.Coordinators[0]
+	restarted := p.service.noteFaults(describe(restartCoordinator, region.Name, "")...)
 	if err := p.terminate(ctx, coordinator); err != nil {
 		return err
 	}
@@ -140,6 +157,7 @@ func (p *player) backUpStores(ctx context.Context, region *proc.Region) error {
 		region.Wallet.Launch(), coordinator.Start(ctx)); err != nil {
 		return fmt.Errorf("back up %s: %w", region.Name, err)
 	}
+	restarted()
 	if err := p.everyRoutePays(ctx); err != nil {
 		return err
 	}

@@ -40,25 +40,32 @@ var (
 	// singleOutages take one region out once.
 	singleOutages = []string{killOutage, freezeOutage, isolationOutage, databaseOutage, linkOutage, oneWayOutage, disksOutage, oldDisksOutage, unreplicatedOutage,
 		grpcPortOutage, servicePortOutage}
-	// drawnOutages begin the schedules of DrawSurvival.
+	// drawnOutages are the scripted ones that DrawSurvival takes turns through.
 	drawnOutages = slices.Concat([]string{promotionOutage, doubleOutage, failbackSourceOutage, outdatedOutage, failbackTargetOutage,
 		majorityOutage, successiveOutage, restartOutage, flappingOutage}, expiredOutages, singleOutages)
 	expiredOutages  = []string{expiredOutage, expiredDisksOutage}
-	survivedOutages = slices.Concat(drawnOutages, []string{overloadOutage})
-	networkOutages  = []string{isolationOutage, linkOutage, oneWayOutage, servicePortOutage, promotionOutage, outdatedOutage, flappingOutage}
+	survivedOutages = slices.Concat(drawnOutages, timelineOutages, []string{overloadOutage})
+	networkOutages  = []string{isolationOutage, linkOutage, oneWayOutage, servicePortOutage, promotionOutage, outdatedOutage, flappingOutage, lossyOutage}
 	// requiredRegions has the outages that work with only one number of regions.
 	requiredRegions = map[string]int{promotionOutage: 2, outdatedOutage: 2, doubleOutage: 3}
 )
 
 // MostFailovers returns the number of failovers that the outage may cause, if there is a limit.
 func (f Fault) MostFailovers() (n int64, isLimited bool) {
-	n, isLimited = map[string]int64{restartOutage: 0, overloadOutage: 0, flappingOutage: 2}[f.Outage]
+	n, isLimited = map[string]int64{restartOutage: 0, overloadOutage: 0, busyOutage: 0, unusedOutage: 0, drainOutage: 0, flappingOutage: 2}[f.Outage]
 	return n, isLimited
 }
 
-// Survival returns the schedule of make chaos in which a region dies and no operator acts.
+// Survival returns the schedule of make chaos under --survive region. One region dies, and then the other's database is slow.
 func Survival(seed uint64) Schedule {
-	return OneOutage(seed, "", regionNames[seed%2], regionNames[1-seed%2])
+	first, second := regionNames[seed%2], regionNames[1-seed%2]
+	s := OneOutage(seed, "", first, second)
+	slowFor := int(judgedAfter.Seconds())
+	s.Scenarios = append(s.Scenarios, Fault{Kind: survive, Region: second, To: first, Outage: timelineOutage, Seconds: 1, Timeline: []Event{
+		{Kind: slowOutage, Region: second, For: slowFor},
+		{Kind: returnEvent, Region: second, At: slowFor}, // It saves the wait after a relapse.
+	}})
+	return s
 }
 
 // OneOutage returns a schedule on two regions, with the settings that its outage requires.
@@ -75,16 +82,24 @@ func OneOutage(seed uint64, outage, region, to string) Schedule {
 }
 
 // DrawSurvival returns a seed's schedule: on two regions if the seed is even, and otherwise on three.
-// Consecutive seeds take turns through drawnOutages. A random single outage of another region follows.
+// It has a scripted outage, a named timeline and a random timeline. Consecutive seeds take turns through the first two.
 func DrawSurvival(seed uint64) Schedule {
+	// scriptedFor lets the oracle judge a scripted outage while it lasts.
+	const scriptedFor = 45
 	random, regions := rand.New(rand.NewPCG(seed, 0)), 2+int(seed%2)
 	choices := slices.DeleteFunc(slices.Clone(drawnOutages), func(outage string) bool { return !worksWith(outage, regions) })
-	turn := seed/2 + seed%2*4 // The offset keeps neighbouring seeds from drawing the same outage.
+	inTurn := func(outages []string) string { // The offset keeps neighbouring seeds from drawing the same outage.
+		return outages[(seed/2+seed%2*uint64(len(outages)/2))%uint64(len(outages))]
+	}
 	order := random.Perm(regions)
 	first, second := regionNames[order[0]], regionNames[order[1]]
-	s := OneOutage(seed, choices[turn%uint64(len(choices))], first, second)
+	s := OneOutage(seed, inTurn(choices), first, second)
 	s.Regions = regions
-	s.Scenarios = append(s.Scenarios, Fault{Kind: survive, Region: second, To: first, Outage: singleOutages[random.IntN(len(singleOutages))]})
+	if slices.Contains(singleOutages, s.Scenarios[0].Outage) {
+		s.Scenarios[0].Seconds = scriptedFor
+	}
+	s.Scenarios = append(s.Scenarios, Fault{Kind: survive, Region: second, To: first, Outage: inTurn(drawnTimelines)})
+	s.Scenarios = append(s.Scenarios, drawTimeline(random, first, second))
 	return s
 }
 
@@ -96,7 +111,7 @@ func worksWith(outage string, regions int) bool {
 func (s Schedule) Survives() bool { return s.has(survive) }
 
 func (s Schedule) needsParticipantLinks() bool {
-	return s.RoundTripMillis > 0 || slices.ContainsFunc(s.Scenarios, func(f Fault) bool { return slices.Contains(networkOutages, f.Outage) })
+	return s.RoundTripMillis > 0 || s.hasEvent(networkOutages...) || slices.ContainsFunc(s.Scenarios, func(f Fault) bool { return slices.Contains(networkOutages, f.Outage) })
 }
 
 func (s Schedule) validateSurvival() error {
@@ -126,6 +141,9 @@ func (s Schedule) validateSurvival() error {
 			return fmt.Errorf(`%s: it requires "keep_finished"`, f)
 		case f.Outage == overloadOutage && s.Rate == 0:
 			return fmt.Errorf(`%s: it requires "rate"`, f)
+		}
+		if err := s.validateTimeline(f); err != nil {
+			return err
 		}
 	}
 	return nil

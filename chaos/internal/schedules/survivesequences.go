@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/chaos/internal/bench"
+	"github.com/lockstep-tx/lockstep/chaos/internal/oracle"
 	"github.com/lockstep-tx/lockstep/chaos/proc"
 	"github.com/lockstep-tx/lockstep/region/survival"
 )
@@ -25,6 +26,9 @@ func (u *unattended) playOutage(ctx context.Context) error {
 			return err
 		}
 		return u.awaitProtected(ctx)
+	}
+	if len(u.events()) > 0 {
+		return u.playTimeline(ctx)
 	}
 	switch u.Outage {
 	case successiveOutage:
@@ -63,7 +67,6 @@ func (u *unattended) killDuringFailback(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	u.meter.watchWaits(true)
 	if err := heal(); err != nil {
 		return err
 	}
@@ -130,7 +133,7 @@ func (u *unattended) killLastCurrent(ctx context.Context) error {
 func (u *unattended) loseMajority(ctx context.Context) error {
 	members := []*proc.Node{u.d.Arbiter[u.indexOf(u.Region)], u.d.Arbiter[u.indexOf(u.To)]}
 	loss := u.recorded("no arbiter majority", outage{fail: onEach(members, func(n *proc.Node) error { n.Kill(); return nil }),
-		heal: onEach(members, func(n *proc.Node) error { return n.Start(ctx) })})
+		heal: onEach(members, func(n *proc.Node) error { return n.Start(ctx) })}, describe(majorityOutage, "", "")...)
 	if err := loss.fail(); err != nil {
 		return err
 	}
@@ -151,7 +154,7 @@ func (u *unattended) resume(ctx context.Context, region string, heal func() erro
 	if err := heal(); err != nil {
 		return err
 	}
-	u.outcome.Measures.EveryAccount, u.outcome.Measures.EveryRoute = 0, 0
+	u.outcome.Measures.Resumptions = nil
 	if err := u.probe(ctx, region, time.Now()); err != nil {
 		return err
 	}
@@ -160,11 +163,14 @@ func (u *unattended) resume(ctx context.Context, region string, heal func() erro
 
 func (u *unattended) restartInTurn(ctx context.Context) error {
 	nodes := slices.Clone(u.d.Arbiter)
+	faults := map[*proc.Node][]oracle.Fault{} // The arbiter keeps its majority without one member.
 	for _, region := range u.d.All() {
 		nodes = append(nodes, region.Coordinators[0], region.Wallet)
+		faults[region.Coordinators[0]], faults[region.Wallet] = describe(restartCoordinator, region.Name, ""), describe(restartService, region.Name, "")
 	}
 	for _, node := range nodes {
 		u.recorder.Inject("restart " + node.Name)
+		restarted := u.service.noteFaults(faults[node]...)
 		if err := u.terminate(ctx, node); err != nil {
 			return err
 		}
@@ -172,6 +178,7 @@ func (u *unattended) restartInTurn(ctx context.Context) error {
 			return &Violation{node.Name + " starts again", err}
 		}
 		u.recorder.Heal("restart " + node.Name)
+		restarted()
 		if err := u.awaitProtected(ctx); err != nil {
 			return err
 		}
@@ -187,10 +194,11 @@ func (u *unattended) duration() time.Duration {
 
 // flap alternates cuts that are long enough for a failover with cuts that are too short.
 func (u *unattended) flap(ctx context.Context) error {
-	link, random := u.recorded("link cut", cutOf(u.linksBetween(u.Region, u.To))), rand.New(rand.NewPCG(u.Seed, 0))
+	link := u.recorded("link cut", cutOf(u.linksBetween(u.Region, u.To)), describe(linkOutage, u.Region, u.To)...)
+	random := rand.New(rand.NewPCG(u.Seed, 0))
 	cuts := 0
 	for end := time.Now().Add(u.duration()); time.Now().Before(end); cuts++ {
-		down := []time.Duration{survival.CutOffFor + 10*time.Second, survival.CutOffFor / 2}[cuts%2]
+		down := []time.Duration{5 * survival.MoveCost, survival.MoveCost / 2}[cuts%2]
 		up := time.Duration(3+random.IntN(30)) * time.Second
 		if err := errors.Join(link.fail(), bench.Sleep(ctx, down), link.heal(), bench.Sleep(ctx, min(up, time.Until(end)))); err != nil {
 			return err
@@ -200,14 +208,13 @@ func (u *unattended) flap(ctx context.Context) error {
 	return u.awaitProtected(ctx)
 }
 
+// overload adds to the running load.
 func (u *unattended) overload(ctx context.Context) error {
-	u.stopClients()
 	loadCtx, cancel := context.WithTimeout(ctx, u.duration())
 	defer cancel()
 	u.recorder.Inject(overloadOutage)
-	u.offer(loadCtx, OverloadFactor*u.Rate, OverloadFactor*MostInFlight)
+	u.offer(loadCtx, (OverloadFactor-1)*u.Rate, overloadInFlight)
 	u.recorder.Heal(overloadOutage)
-	u.effect("%d payments a second were offered for %v", OverloadFactor*u.Rate, u.duration())
-	u.stopClients = u.startClients(ctx)
+	u.effect("%d requests a second were offered for %v", OverloadFactor*u.Rate, u.duration())
 	return u.awaitProtected(ctx)
 }

@@ -57,7 +57,35 @@ func (p *player) awaitArbiter(ctx context.Context, expected string, holds func(p
 	return s, nil
 }
 
+func (p *player) readArbiter(ctx context.Context) (proc.Survival, error) {
+	return p.awaitArbiter(ctx, "the arbiter answers", func(proc.Survival) bool { return true })
+}
+
+// awaitCurrent waits until every region has rejoined. After a second relapse that takes minutes, so the suite ends the wait with region return.
+func (p *player) awaitCurrent(ctx context.Context) error {
+	for pending := slices.Clone(regionNames[:p.Regions]); ; {
+		waitingIn := func(s proc.Survival) int {
+			return slices.IndexFunc(pending, func(region string) bool { return s.IsOut(region) && s.Regions[region].Relapses > 1 })
+		}
+		s, err := p.awaitArbiter(ctx, "every region rejoins", func(s proc.Survival) bool {
+			return waitingIn(s) >= 0 || len(s.NotCurrent(regionNames[:p.Regions])) == 0
+		})
+		i := waitingIn(s)
+		if err != nil || i < 0 {
+			return err
+		}
+		p.effect("%s had relapsed %d times, so region return ended its wait", pending[i], s.Regions[pending[i]].Relapses)
+		if err := p.order(ctx, "return", pending[i], "--wait", "0"); err != nil {
+			return err
+		}
+		pending = slices.Delete(pending, i, i+1)
+	}
+}
+
 func (p *player) awaitProtected(ctx context.Context) error {
+	if err := p.awaitCurrent(ctx); err != nil {
+		return err
+	}
 	if _, err := p.awaitArbiter(ctx, "each region is current, and has its slots unless it has relapsed", func(s proc.Survival) bool {
 		return s.IsSettled() && !slices.ContainsFunc(p.d.All(), func(r *proc.Region) bool {
 			return !s.Regions[r.Name].Displaced && s.Active[r.Name] < p.initialSlots(r.Name)

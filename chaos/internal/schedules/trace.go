@@ -10,6 +10,7 @@ import (
 	"github.com/lockstep-tx/lockstep/chaos/history"
 	"github.com/lockstep-tx/lockstep/chaos/internal/availability"
 	"github.com/lockstep-tx/lockstep/chaos/internal/bench"
+	"github.com/lockstep-tx/lockstep/chaos/internal/oracle"
 	"github.com/lockstep-tx/lockstep/region/arbiter"
 	"github.com/lockstep-tx/lockstep/region/failover/conduct"
 	"github.com/lockstep-tx/lockstep/region/reconcile"
@@ -78,17 +79,20 @@ func (f Fault) label() string {
 	return f.String()
 }
 
-// recorded returns an outage that records its start and its end.
-func (p *player) recorded(label string, o outage) outage {
+// recorded returns an outage that records its start and its end. faults describe it to the oracle.
+func (p *player) recorded(label string, o outage, faults ...oracle.Fault) outage {
 	fail, heal := o.fail, o.heal
+	var end func()
 	o.fail = func() error {
 		p.recorder.Inject(label)
+		end = p.service.noteFaults(faults...)
 		return fail()
 	}
 	o.heal = func() error {
 		err := heal()
 		if err == nil {
 			p.recorder.Heal(label)
+			end()
 		}
 		return err
 	}

@@ -1,0 +1,70 @@
+package schedules
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"strings"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/chaos/proc"
+)
+
+// This file has the events of a timeline in which an operator acts.
+
+func (u *unattended) planCommand(ctx context.Context, e Event) outage {
+	giveBack := func() error { return u.order(ctx, "return", e.Region, "--wait", "0") }
+	switch e.Kind {
+	case failoverEvent:
+		return outage{heal: nothing, fail: func() error {
+			return u.order(ctx, "failover", "--from", e.Region, "--to", e.To, "--confirm-region", e.Region)
+		}}
+	case drainOutage:
+		return outage{heal: giveBack, fail: u.timedMove(func() error { return u.order(ctx, "drain", e.Region, "--to", e.To) })}
+	case automationOffEvent:
+		return u.suspendAutomation(ctx)
+	case drainingStopEvent:
+		node := u.region(e.Region).Coordinators[0]
+		return outage{fail: u.timedMove(func() error { return u.terminate(ctx, node) }), heal: node.Launch}
+	}
+	return outage{fail: giveBack, heal: nothing}
+}
+
+// order runs a subcommand of lockstep region that must succeed.
+func (p *player) order(ctx context.Context, args ...string) error {
+	if err := p.command(ctx, append([]string{"region"}, args...)...); err != nil {
+		return &Violation{"region " + strings.Join(args, " ") + " succeeds", err}
+	}
+	return nil
+}
+
+func (u *unattended) timedMove(move func() error) func() error {
+	return func() error {
+		began := time.Now()
+		err := move()
+		u.outcome.Measures.Move = max(u.outcome.Measures.Move, time.Since(began))
+		return err
+	}
+}
+
+// suspendAutomation requires that no slot moves until the automation is on again.
+func (u *unattended) suspendAutomation(ctx context.Context) outage {
+	var before proc.Survival
+	return outage{
+		fail: func() (err error) {
+			if err := u.order(ctx, "automation", "off"); err != nil {
+				return err
+			}
+			before, err = u.readArbiter(ctx)
+			return err
+		},
+		heal: func() error {
+			after, err := u.readArbiter(ctx)
+			if err == nil && !maps.Equal(before.Active, after.Active) {
+				err = &Violation{"no slot moves while the automation is off", fmt.Errorf("the regions served %v, and now serve %v", before.Active, after.Active)}
+			}
+			return errors.Join(err, u.order(ctx, "automation", "on"))
+		},
+	}
+}

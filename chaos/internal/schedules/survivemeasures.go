@@ -1,0 +1,109 @@
+package schedules
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/chaos/internal/bench"
+	"github.com/lockstep-tx/lockstep/chaos/internal/oracle"
+	"github.com/lockstep-tx/lockstep/chaos/proc"
+)
+
+// This file takes the figures of a survive scenario for the benchmark.
+
+// Measures are the figures of a survive scenario. A duration is the longest of its kind, or 0 if there was none.
+type Measures struct {
+	// Resumptions has the oracle.Resumption after each fault. If a fault must stop all payments, it starts when the failed processes run again.
+	// It, Limits, Idle and Load require Schedule.Rate.
+	Resumptions []time.Duration
+	// Limits has each route's p99 without a fault plus a second, and Idle the share of the machine's CPU that was idle then.
+	Limits map[string]time.Duration
+	Idle   float64
+	// Rejoin is the time from a region's return until every region was current.
+	Rejoin time.Duration
+	// Move is the time that a drain or a failback took for all of a region's slots.
+	Move time.Duration
+	Load LoadMeasures
+}
+
+const (
+	baselineFor = 20 * time.Second
+	// calmFor is how long the load is watched after a failover, and longestResumption how long for a service that has not resumed.
+	calmFor           = 12 * time.Second
+	longestResumption = 2 * time.Minute
+)
+
+func (u *unattended) measureBaseline(ctx context.Context) error {
+	from := u.service.now()
+	idleBefore, totalBefore, err := cpuTicks()
+	if err != nil {
+		return err
+	}
+	if err := bench.Sleep(ctx, baselineFor); err != nil {
+		return err
+	}
+	idle, total, err := cpuTicks()
+	_, requests := u.service.read()
+	m := &u.outcome.Measures
+	m.Limits, m.Idle = oracle.Limits(requests, from, u.service.now()), (idle-idleBefore)/(total-totalBefore)
+	for _, kind := range openRoutes {
+		if m.Limits[kind.name] == 0 {
+			return fmt.Errorf("no %s was answered without a fault; change the rate", kind.name)
+		}
+	}
+	return err
+}
+
+// cpuTicks reads the machine's idle and total CPU time.
+func cpuTicks() (idle, total float64, _ error) {
+	stat, err := os.ReadFile("/proc/stat")
+	if err != nil {
+		return 0, 0, err
+	}
+	var user, nice, system, waiting, hard, soft, stolen float64
+	if _, err := fmt.Sscanf(string(stat), "cpu %f %f %f %f %f %f %f %f", &user, &nice, &system, &idle, &waiting, &hard, &soft, &stolen); err != nil {
+		return 0, 0, fmt.Errorf("parse /proc/stat: %w", err)
+	}
+	return idle + waiting, user + nice + system + idle + waiting + hard + soft + stolen, nil
+}
+
+// measureFailover is measureResumption for a fault that has just begun or ended.
+func (u *unattended) measureFailover(ctx context.Context, since time.Time) error {
+	if _, err := u.awaitArbiter(ctx, takesAllSlots, proc.Survival.ServesAllSlots); err != nil {
+		return err
+	}
+	if err := bench.Sleep(ctx, calmFor); err != nil {
+		return err
+	}
+	return u.measureResumption(ctx, since)
+}
+
+// measureResumption waits until the load shows that service has resumed, or for longestResumption.
+func (u *unattended) measureResumption(ctx context.Context, since time.Time) error {
+	m := &u.outcome.Measures
+	for {
+		_, requests := u.service.read()
+		took := oracle.Resumption(requests, m.Limits, since.Sub(u.service.began), u.service.now())
+		if took != oracle.Forever || time.Since(since) > longestResumption {
+			m.Resumptions = append(m.Resumptions, took)
+			return nil
+		}
+		if err := bench.Sleep(ctx, time.Second); err != nil {
+			return err
+		}
+	}
+}
+
+// measureFailback times the return of the slots of the region that was out, unless a relapse delays it.
+func (u *unattended) measureFailback(ctx context.Context) error {
+	s, err := u.awaitArbiter(ctx, "the failback begins", func(s proc.Survival) bool { return s.Active[u.out] > 0 || s.IsSettled() })
+	if err != nil || s.Active[u.out] == 0 {
+		return err
+	}
+	began := time.Now()
+	_, err = u.awaitArbiter(ctx, "the failback ends", func(s proc.Survival) bool { return s.Active[u.out] >= u.initialSlots(u.out) })
+	u.outcome.Measures.Move = max(u.outcome.Measures.Move, time.Since(began))
+	return err
+}
