@@ -1,6 +1,7 @@
 package schedules
 
 import (
+	"slices"
 	"strings"
 	"testing"
 
@@ -26,7 +27,10 @@ func TestInvalidSurvivalSchedulesAreRefused(t *testing.T) {
 		"cannot be combined": func(s *Schedule) { s.Scenarios = append(s.Scenarios, Fault{Kind: kill, Region: "east"}) },
 		`"outage" must be`:   func(s *Schedule) { s.Scenarios[0].Outage = "flood" },
 		"keep_finished":      func(s *Schedule) { s.Scenarios[0].Outage = expiredOutage },
-		`"outage" requires`:  func(s *Schedule) { s.Scenarios[0] = Fault{Kind: kill, Region: "east", Outage: linkOutage} },
+		"require each other": func(s *Schedule) { s.Scenarios[0].Outage = timelineOutage },
+		"an event's kind":    func(s *Schedule) { s.Scenarios[1].Timeline[0].Kind = "flood" },
+		"of the event drain": func(s *Schedule) { s.Scenarios[1].Timeline[0].Kind = drainOutage },
+		`"outage" requires`:  func(s *Schedule) { s.Scenarios = []Fault{{Kind: kill, Region: "east", Outage: linkOutage}} },
 	} {
 		s := Survival(2)
 		if err := s.validate(); err != nil {
@@ -46,10 +50,12 @@ func TestSurvivalDrawsAreValidAndCoverEveryOutage(t *testing.T) {
 		if err := s.validate(); err != nil || s.Regions != 2+n%2 {
 			t.Fatalf("seed %d, %d regions: %v", s.Seed, s.Regions, err)
 		}
-		drawn[s.Regions][s.Scenarios[0].Outage] = true
+		for _, f := range s.Scenarios {
+			drawn[s.Regions][f.Outage] = true
+		}
 	}
 	for regions, seen := range drawn {
-		for _, outage := range drawnOutages {
+		for _, outage := range slices.Concat(drawnOutages, drawnTimelines, []string{timelineOutage}) {
 			if worksWith(outage, regions) && !seen[outage] {
 				t.Errorf("%s was not drawn on %d regions", outage, regions)
 			}

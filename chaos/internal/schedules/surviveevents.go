@@ -40,7 +40,7 @@ func (u *unattended) planEvent(ctx context.Context, e Event, isAlone bool) (outa
 	case hungOutage:
 		return shapeOf(region.DatabaseLink, netproxy.Shape{Hold: true}), nil
 	case intermittentOutage:
-		return intermittent(ctx, shapeOf(region.DatabaseLink, netproxy.Shape{Hold: true})), nil
+		return u.intermittent(ctx, shapeOf(region.DatabaseLink, netproxy.Shape{Hold: true})), nil
 	case lossyOutage:
 		links := u.linksOf(region)
 		return outage{fail: onEach(links, func(k *netproxy.Link) error { return k.Lose(packetLoss) }),
@@ -51,7 +51,7 @@ func (u *unattended) planEvent(ctx context.Context, e Event, isAlone bool) (outa
 		node := u.unused[e.Region]
 		return outage{fail: func() error { node.Kill(); return nil }, heal: func() error { return node.Start(ctx) }}, nil
 	case busyOutage:
-		return busyMachine(ctx), nil
+		return u.busyMachine(ctx), nil
 	case failoverEvent, drainOutage, returnEvent, automationOffEvent, drainingStopEvent:
 		return u.planCommand(ctx, e), nil
 	}
@@ -72,8 +72,15 @@ func shapeOf(link *netproxy.Link, shape netproxy.Shape) outage {
 	return outage{fail: func() error { return link.Shape(netproxy.Back, shape) }, heal: func() error { return link.Shape(netproxy.Back, netproxy.Shape{}) }}
 }
 
+// background is startAll for an event. After a failure, which heals nothing, the functions end with the deployment.
+func (p *player) background(ctx context.Context, functions ...func(context.Context)) (stop func()) {
+	stop = startAll(ctx, functions)
+	p.closers = append(p.closers, func() error { stop(); return nil })
+	return stop
+}
+
 // intermittent repeats an outage for hungFor, with pauses of workingFor.
-func intermittent(ctx context.Context, o outage) outage {
+func (p *player) intermittent(ctx context.Context, o outage) outage {
 	var stop func()
 	var failed error
 	cycle := func(ctx context.Context) {
@@ -87,13 +94,13 @@ func intermittent(ctx context.Context, o outage) outage {
 		}
 	}
 	return outage{
-		fail: func() error { stop = startAll(ctx, []func(context.Context){cycle}); return nil },
+		fail: func() error { stop = p.background(ctx, cycle); return nil },
 		heal: func() error { stop(); return errors.Join(failed, o.heal()) },
 	}
 }
 
 // busyMachine competes for every core. It adds threads, so that the load is not queued behind it in Go's scheduler.
-func busyMachine(ctx context.Context) outage {
+func (p *player) busyMachine(ctx context.Context) outage {
 	var stop func()
 	threads, spinners := runtime.GOMAXPROCS(0), spinnersPerCore*runtime.NumCPU()
 	spin := func(ctx context.Context) {
@@ -104,7 +111,7 @@ func busyMachine(ctx context.Context) outage {
 	return outage{
 		fail: func() error {
 			runtime.GOMAXPROCS(threads + spinners)
-			stop = startAll(ctx, slices.Repeat([]func(context.Context){spin}, spinners))
+			stop = p.background(ctx, slices.Repeat([]func(context.Context){spin}, spinners)...)
 			return nil
 		},
 		heal: func() error {

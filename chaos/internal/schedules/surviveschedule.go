@@ -63,7 +63,7 @@ func Survival(seed uint64) Schedule {
 	slowFor := int(judgedAfter.Seconds())
 	s.Scenarios = append(s.Scenarios, Fault{Kind: survive, Region: second, To: first, Outage: timelineOutage, Seconds: 1, Timeline: []Event{
 		{Kind: slowOutage, Region: second, For: slowFor},
-		{Kind: returnEvent, Region: second, At: slowFor}, // It saves the wait after a relapse.
+		{Kind: returnEvent, Region: second, At: slowFor, For: 1}, // It saves the wait after a relapse.
 	}})
 	return s
 }

@@ -59,7 +59,9 @@ func describe(kind, region, to string) []oracle.Fault {
 		f.Share = packetLoss
 	case restartCoordinator:
 		f.Kind = oracle.Stopped
-	case unusedOutage, wrongClock, returnEvent:
+	case returnEvent:
+		return nil
+	case unusedOutage, wrongClock:
 		f.Kind = oracle.Harmless
 	case failoverEvent, drainOutage:
 		f.Kind = oracle.Moved

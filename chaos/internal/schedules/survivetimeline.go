@@ -58,8 +58,6 @@ type timeline struct {
 }
 
 func (u *unattended) playTimeline(ctx context.Context) error {
-	ctx, cancel := context.WithCancel(ctx) // After an error, it ends the events that run in the background.
-	defer cancel()
 	t := timeline{unattended: u, events: u.events(), heals: map[int]func() error{}}
 	previous := 0
 	for _, c := range changesOf(t.events) {
@@ -110,7 +108,7 @@ func (t *timeline) apply(ctx context.Context, c change) error {
 	return o.fail()
 }
 
-// compareWhileOut checks the money in a region without a fault, if another region is out and all slots are served.
+// compareWhileOut checks the money in a region without a fault, if an event lasts and another region is failed over.
 func (t *timeline) compareWhileOut(ctx context.Context) error {
 	s, err := t.readArbiter(ctx)
 	if err != nil {
@@ -122,7 +120,8 @@ func (t *timeline) compareWhileOut(ctx context.Context) error {
 		hasFault[t.events[i].Region] = true
 	}
 	isFaultyAndCurrent := func(region string) bool { return hasFault[region] && s.IsCurrent(region) }
-	if !slices.ContainsFunc(regions, s.IsOut) || slices.ContainsFunc(regions, isFaultyAndCurrent) || !s.ServesAllSlots() {
+	isFailedOver := slices.ContainsFunc(regions, s.IsOut) && !slices.ContainsFunc(regions, isFaultyAndCurrent) && s.ServesAllSlots()
+	if len(t.heals) == 0 || !isFailedOver {
 		return nil
 	}
 	t.out, t.survivor = regions[slices.IndexFunc(regions, s.IsOut)], regions[slices.IndexFunc(regions, s.IsCurrent)]

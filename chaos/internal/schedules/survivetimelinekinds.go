@@ -67,9 +67,9 @@ func (f Fault) events() []Event {
 	case automationOutage:
 		return []Event{here(automationOffEvent, 0, 25), here(hungOutage, 1, 0)}
 	case drainingRestartOutage:
-		return []Event{here(drainingStopEvent, 0, 5)}
+		return []Event{here(drainingStopEvent, 0, 0)}
 	case drainingRestartsOutage:
-		second := there(drainingStopEvent, 6, 5)
+		second := there(drainingStopEvent, 6, 0)
 		second.Protected = true
 		return []Event{here(drainingStopEvent, 0, 5), second}
 	}
