@@ -111,6 +111,7 @@ func (p *player) offer(ctx context.Context, rate, mostInFlight int) {
 	began, room, returnable := time.Now(), make(chan struct{}, mostInFlight), make(chan *order, mostInFlight)
 	defer p.meter.addRun(began, rate, rate > p.openRate())
 	random, all := rand.New(rand.NewPCG(p.Seed, 0)), p.d.All()
+	payments := 0
 	for n := 0; bench.Sleep(ctx, time.Duration(n)*time.Second/time.Duration(rate)-time.Since(began)) == nil; n++ {
 		kind := openRoutes[n%len(openRoutes)]
 		select {
@@ -120,6 +121,10 @@ func (p *player) offer(ctx context.Context, rate, mostInFlight int) {
 			continue
 		}
 		from, to := all[random.IntN(len(all))], all[random.IntN(len(all))]
+		if kind.name == payment.name { // They take turns through the pairs of regions, because each scenario waits for all pairs.
+			from, to = all[payments%len(all)], all[payments/len(all)%len(all)]
+			payments++
+		}
 		o := p.newOpenOrder(random, kind, from, to, returnable)
 		requests.Go(func() {
 			defer func() { <-room }()
