@@ -20,7 +20,7 @@ const (
 	OverloadFactor   = 10
 	overloadInFlight = 480
 	retryPause       = 250 * time.Millisecond
-	// A wait above longWait is logged if it is the longest so far.
+	// The benchmark logs a wait above longWait if it is the longest so far.
 	longWait = 2 * time.Second
 )
 
@@ -176,7 +176,7 @@ func (p *player) sendToBalancer(ctx context.Context, o *order) history.Value {
 		if p.Rate == 0 { // The benchmark's load may exceed what the machine can serve.
 			p.countWatched(err != nil)
 		}
-		if p.meter.addAttempt(first, o) && time.Since(first) > longWait {
+		if isLongest := p.meter.addAttempt(first, o); isLongest && p.Rate > 0 && time.Since(first) > longWait {
 			p.say("%s to %s has waited %.1f s since %s: %+v", o.Key, o.to, time.Since(first).Seconds(), first.UTC().Format("15:04:05.0"), o.Answers)
 		}
 		if err == nil || bench.Sleep(ctx, retryPause) != nil {
