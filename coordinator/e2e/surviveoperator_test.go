@@ -129,6 +129,7 @@ func TestAnIntermittentRegionLosesItsSlotsAndReplacesABrokenSurvivor(t *testing.
 		return false
 	})
 	s.awaitSoleOwner("west", l)
+	s.awaitOutput("region history", true, "record east: it is out")
 
 	s.purse["west"].kill()
 	s.awaitSoleOwner("east", l)

@@ -78,7 +78,8 @@ func (u Unattended) Perform(ctx context.Context, action survival.Action, owners 
 	if action.Kind == survival.Promote && action.Region != u.self { // That step has only put a failed region out.
 		action.Kind = survival.Record
 	}
-	return u.s.Audit(ctx, u.actor, "survive region", fmt.Sprintf("%s %s: %s", action.Kind, cmp.Or(action.Region, "the deployment"), action.Why), "")
+	// The next action may interrupt this one as soon as the roster is written.
+	return u.s.Audit(context.WithoutCancel(ctx), u.actor, "survive region", fmt.Sprintf("%s %s: %s", action.Kind, cmp.Or(action.Region, "the deployment"), action.Why), "")
 }
 
 func (u Unattended) work(ctx context.Context, action survival.Action, owners *slot.Map, roster arbiter.In) error {
