@@ -247,7 +247,7 @@ func TestStatusLeadsWithTheErrorOfADatabaseThatPassesItsProbe(t *testing.T) {
 		eventually(t, "status names the constraint", func() bool {
 			orders++
 			p.pay("ann", fmt.Sprint("failing", orders))
-			headline, _, _ := strings.Cut(p.lockstep("region", "status"), "\n")
+			headline := firstProblem(p.lockstep("region", "status"))
 			return strings.Contains(headline, "participant payments in east is failing: its database rejects calls") && strings.Contains(headline, "planted")
 		})
 		runSQL(t, database, "ALTER TABLE lockstep_entry DROP CONSTRAINT planted")

@@ -11,6 +11,13 @@ import (
 	"github.com/lockstep-tx/lockstep/region/journal"
 )
 
+// firstProblem returns the line of a status that follows its verdict.
+func firstProblem(status string) string {
+	_, problems, _ := strings.Cut(status, "\n\n")
+	line, _, _ := strings.Cut(problems, "\n")
+	return line
+}
+
 func TestStatusLeadsWithTheLockThatADatabaseWaitsFor(t *testing.T) {
 	t.Parallel()
 	onSharedServers(t, func(t *testing.T, database string) {
@@ -35,7 +42,7 @@ func TestStatusLeadsWithTheLockThatADatabaseWaitsFor(t *testing.T) {
 		eventually(t, "status names the lock", func() bool {
 			orders++
 			p.pay("ann", fmt.Sprint("waiting", orders))
-			headline, _, _ := strings.Cut(p.lockstep("region", "status"), "\n")
+			headline := firstProblem(p.lockstep("region", "status"))
 			t.Log(headline)
 			_, cause, _ := strings.Cut(headline, "participant payments in east is failing: its database is stalled")
 			return strings.Contains(cause, " lock")
