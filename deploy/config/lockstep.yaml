@@ -26,6 +26,7 @@ regions-file: ""
 arbiter-endpoints: []
 durability: "regional"
 survive: ""
+drain-on-stop: 0s
 failback-after: 1m0s
 arbiter-budget-mib: 512
 log-level: "info"
