@@ -2,6 +2,7 @@ package place
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -14,6 +15,9 @@ import (
 // This file has what a coordinator asks in a strict epoch, in which nobody fences a deposed region.
 
 const confirmTimeout = 3 * time.Second
+
+// ErrMoved means that the arbiter has a newer epoch for a slot than the one that a request has used.
+var ErrMoved = errors.New("has moved during the request")
 
 // ConfirmOwners fails unless some slots are still at the epochs of owners. Call it after the read that an answer rests on:
 // it then proves that no failover has preceded that read. Concurrent calls share a request. Ordinary epochs need none.
@@ -31,7 +35,7 @@ func (p *Place) ConfirmOwners(ctx context.Context, owners *slot.Map, slots ...in
 	}
 	for i, n := range slots {
 		if epochs[keys[i]] != owners[n].Epoch {
-			return fmt.Errorf("slot %d has moved during the request", n)
+			return fmt.Errorf("slot %d %w", n, ErrMoved)
 		}
 	}
 	return nil

@@ -10,8 +10,10 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
+	"golang.org/x/sync/singleflight"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -20,7 +22,6 @@ import (
 	"github.com/lockstep-tx/lockstep/region/protocol"
 	"github.com/lockstep-tx/lockstep/region/registry"
 	"github.com/lockstep-tx/lockstep/region/slot"
-	"github.com/lockstep-tx/lockstep/region/survival"
 )
 
 const (
@@ -48,9 +49,12 @@ type Server struct {
 	Heard func() int64
 	// Count, unless nil, gets the result of each read in a region. A caller that leaves at once is not counted.
 	Count func(database, region string, took time.Duration, err error)
+	// MoveWait is how long a read waits for accounts that are moving under --survive region.
+	MoveWait time.Duration
 
-	mergers sync.Map // endpoint to *batching.Merger
-	adopted sync.Map // endpoint to *homeEpochs
+	mergers   sync.Map // endpoint to *batching.Merger
+	adopted   sync.Map // endpoint to *homeEpochs
+	homeReads singleflight.Group
 }
 
 // Read implements apipb.AccountsServer.
@@ -61,8 +65,8 @@ func (s *Server) Read(ctx context.Context, in *apipb.ReadRequest) (*apipb.ReadRe
 	if n := len(in.GetAccounts()); n > maxAccounts {
 		return nil, status.Errorf(codes.InvalidArgument, "accounts: %d exceeds the limit of %d", n, maxAccounts)
 	}
-	owners, table := s.Owners(), s.Participants()
-	if owners == nil || table == nil {
+	table := s.Participants()
+	if s.Owners() == nil || table == nil {
 		return nil, status.Error(codes.Unavailable, "the coordinator has not reached the arbiter yet")
 	}
 	if len(in.GetAccounts()) == 0 && s.MayBeDeposed != nil && s.MayBeDeposed() {
@@ -75,41 +79,47 @@ func (s *Server) Read(ctx context.Context, in *apipb.ReadRequest) (*apipb.ReadRe
 	if s.MayRead != nil && !s.MayRead(ctx, participant) {
 		return nil, status.Errorf(codes.PermissionDenied, "the caller's tenant may not read these accounts; list it with lockstep participant set %s --tenant", participant.Name)
 	}
-	values := s.readAt(ctx, in, participant, owners)
-	if in.GetProvisional() && s.maySkipConfirmation(values) {
-		for _, v := range values {
-			v.Provisional = true
-		}
-		return &apipb.ReadReply{Values: values}, nil
-	}
-	err := s.confirm(ctx, owners, values)
-	if newer := s.Owners(); err != nil && survival.EpochSum(newer) > survival.EpochSum(owners) { // The accounts may have a new home.
-		values = s.readAt(ctx, in, participant, newer)
-		err = s.confirm(ctx, newer, values)
-	}
-	if err != nil {
-		for _, v := range values {
-			v.Value, v.Error = nil, err.Error()
+	r := s.readSettled(ctx, in, participant)
+	if r.unconfirmed != nil {
+		for _, v := range r.values {
+			v.Value, v.Error = nil, r.unconfirmed.Error()
 		}
 	}
-	return &apipb.ReadReply{Values: values}, nil
+	return &apipb.ReadReply{Values: r.values}, nil
+}
+
+func (s *Server) readOnce(ctx context.Context, in *apipb.ReadRequest, participant *registry.Participant) reading {
+	r := reading{participant: participant, owners: s.Owners()}
+	r.values, r.isArriving = s.readAt(ctx, in, participant, r.owners)
+	if !in.GetProvisional() || !s.maySkipConfirmation(r.values) {
+		r.unconfirmed = s.confirm(ctx, r.owners, r.values)
+		return r
+	}
+	for _, v := range r.values {
+		v.Provisional = true
+	}
+	return r
 }
 
 // readAt asks the regions that owners name. A region's failure is in its values.
-func (s *Server) readAt(ctx context.Context, in *apipb.ReadRequest, participant *registry.Participant, owners *slot.Map) []*apipb.AccountValue {
-	all := s.route(in, owners)
+func (s *Server) readAt(ctx context.Context, in *apipb.ReadRequest, participant *registry.Participant, owners *slot.Map) (all []*apipb.AccountValue, isArriving bool) {
+	all = s.route(in, owners)
 	byRegion := map[string][]*apipb.AccountValue{}
 	for _, v := range all {
 		v.Format = uint32(participant.Format)
 		byRegion[v.Region] = append(byRegion[v.Region], v)
 	}
 	var wg sync.WaitGroup
+	var arriving atomic.Bool
 	for region, values := range byRegion {
 		wg.Go(func() {
 			began := time.Now()
 			var err error
 			if in.GetEveryRegion() {
 				err = s.requireAdopted(ctx, participant, region, owners)
+			}
+			if errors.Is(err, errArriving) {
+				arriving.Store(true)
 			}
 			if err == nil {
 				err = s.fetch(ctx, participant.Endpoints[region], values)
@@ -125,7 +135,7 @@ func (s *Server) readAt(ctx context.Context, in *apipb.ReadRequest, participant 
 		})
 	}
 	wg.Wait()
-	return all
+	return all, arriving.Load()
 }
 
 // maySkipConfirmation has no part in safety. A region that has lost the arbiter confirms, so that its clients fail before they hold money.

@@ -31,7 +31,7 @@ func (s *Server) requireAdopted(ctx context.Context, participant *registry.Parti
 		}
 		s.adopted.Store(endpoint, homes)
 		if homes[n] <= from {
-			return fmt.Errorf("the accounts of slot %d are still arriving; repeat the request", n)
+			return fmt.Errorf("the accounts of slot %d are %w", n, errArriving)
 		}
 	}
 	return nil
