@@ -348,8 +348,7 @@ func (r *Runner) adoptions(ctx context.Context) {
 		}
 		r.reportRunning(moves)
 		status := AdoptionStatus{Adopted: make(map[int]slot.Epoch, len(r.AdoptionStatus().Adopted)), Failed: map[int]string{}}
-		for _, part := range adoptionParts(moves) {
-			err := r.regions.Adopt(ctx, part)
+		for part, err := range r.adoptParts(ctx, moves) {
 			var adopted []int
 			for _, m := range part {
 				if cause := adoptionFailure(err, m.Slot); cause != nil {
@@ -394,22 +393,6 @@ func (r *Runner) mayAdopt(n int, o slot.Owner) bool {
 // that released them, does not answer. Payments of these accounts wait.
 func (r *Runner) Unadopted() []int {
 	return slices.Sorted(maps.Keys(r.AdoptionStatus().Failed))
-}
-
-// forcedAtOnce bounds the slots that are adopted by force together: nothing is brought with them.
-const forcedAtOnce = slot.Count / 2
-
-// adoptionParts sorts moves into those that are adopted in one local transaction.
-func adoptionParts(moves []Move) [][]Move {
-	var forced, planned []Move
-	for _, m := range moves {
-		if m.Owner.Forced() {
-			forced = append(forced, m)
-		} else {
-			planned = append(planned, m)
-		}
-	}
-	return slices.Concat(slices.Collect(slices.Chunk(forced, forcedAtOnce)), slices.Collect(slices.Chunk(planned, movesAtOnce)))
 }
 
 func atLoss(o slot.Owner, losses map[int]bool) bool {

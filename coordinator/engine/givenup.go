@@ -26,6 +26,8 @@ type ownLosses struct {
 	checked, cut [slot.Count]atomic.Uint64
 	// turns has an element for each hand-back that is using the journal. It is nil in a Mover.
 	turns chan struct{}
+	// settlements is the same for those that are telling the arbiter.
+	settlements chan struct{}
 }
 
 // GiveUpRecords makes this process hand back the failed-over slots in that way. It lasts until the process ends, and covers

@@ -67,20 +67,24 @@ func (r *Runner) handBack(ctx context.Context, m Move, seal *slot.Seal) {
 	r.reportHandBack(ctx, m, seal, r.handBackOnce(ctx, m, seal))
 }
 
-// handBacksAtOnce leaves the journal room for replication, which a recovery also waits for.
-const handBacksAtOnce = 32
+const (
+	// handBacksAtOnce leaves the journal room for replication, which a recovery also waits for.
+	handBacksAtOnce = 32
+	// settlementsAtOnce is higher, because the last step of a hand-back mostly waits for the arbiter.
+	settlementsAtOnce = 128
+)
 
 // errOwnerChanged means that a hand-back has stopped. The next comparison with the ownership starts another if one is needed.
 var errOwnerChanged = errors.New("the slot's ownership has changed")
 
-// inTurn runs a step of a hand-back once fewer than handBacksAtOnce are in progress. The step must not wait for a transaction.
-func (r *Runner) inTurn(ctx context.Context, m Move, step func() error) error {
-	if r.losing.turns == nil {
+// inTurn runs a step of a hand-back once turns has room. The step must not wait for a transaction.
+func (r *Runner) inTurn(ctx context.Context, turns chan struct{}, m Move, step func() error) error {
+	if turns == nil {
 		return step()
 	}
 	select {
-	case r.losing.turns <- struct{}{}:
-		defer func() { <-r.losing.turns }()
+	case turns <- struct{}{}:
+		defer func() { <-turns }()
 	case <-ctx.Done():
 		return ctx.Err()
 	}
@@ -128,7 +132,7 @@ func (r *Runner) handBackOnce(ctx context.Context, m Move, seal *slot.Seal) erro
 		return nil // an operator has given it up
 	}
 	if r.losing.givenUp[n].Load() != lost {
-		if err := r.inTurn(ctx, m, func() error { return r.regions.Settled(ctx, m) }); !errors.Is(err, ErrGivenUp) {
+		if err := r.inTurn(ctx, r.losing.settlements, m, func() error { return r.regions.Settled(ctx, m) }); !errors.Is(err, ErrGivenUp) {
 			return err
 		}
 		r.losing.givenUp[n].Store(lost) // The recovery told an earlier process.
@@ -144,7 +148,7 @@ func (r *Runner) returnRecords(ctx context.Context, m Move, seal *slot.Seal) err
 		return err
 	}
 	var cut []record.Event
-	err = r.inTurn(ctx, m, func() (err error) {
+	err = r.inTurn(ctx, r.losing.turns, m, func() (err error) {
 		cut, err = r.regions.Cut(ctx, m, seal, rows, events)
 		return err
 	})

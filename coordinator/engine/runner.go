@@ -171,6 +171,7 @@ func NewRunner(cfg Config, store Store, journal Journal, invoker Invoker, forwar
 		changed: make(chan struct{}), claims: make(chan []int, slot.Count), lifetime: context.Background(), done: make(chan struct{}),
 	}
 	r.losing.turns = make(chan struct{}, handBacksAtOnce)
+	r.losing.settlements = make(chan struct{}, settlementsAtOnce)
 	r.core = NewCore(cfg.Self.ID, cfg.Limits, r.known)
 	r.core.defaults = cfg.Defaults
 	r.core.sharing.holdsCalls = cfg.WaitingCalls != nil
