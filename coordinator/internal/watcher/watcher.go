@@ -2,6 +2,7 @@
 package watcher
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -270,20 +271,17 @@ func (w *Watcher) observe(ctx context.Context) (view survival.View, roster arbit
 	defer cancel()
 	view = survival.View{Self: w.Place.Self(), Member: w.Member, FailbackAfter: w.FailbackAfter,
 		OverBudget: isOverBudget(w.Place.Usage(), w.BudgetBytes), KeepFor: w.KeepFor, NowMillis: time.Now().UnixMilli()}
-	var reports []survival.Report
-	var reads errgroup.Group
-	refreshes := w.beat%refreshBeats == 0
-	var orders arbiter.Orders
-	own := w.nextReport()
-	reads.Go(func() (err error) { reports, err = w.Arbiter.Reports(ctx, own, w.gone...); return err })
-	reads.Go(func() (err error) { orders, err = w.Arbiter.Orders(ctx); return err })
-	reads.Go(func() (err error) { view.Moving, err = w.Task().Moving(ctx); return err })
-	if refreshes {
-		reads.Go(func() error { return w.Arbiter.RefreshRoster(ctx) })
+	var refresh errgroup.Group
+	if w.beat%refreshBeats == 0 {
+		refresh.Go(func() error { return w.Arbiter.RefreshRoster(ctx) })
 	}
-	if err := reads.Wait(); err != nil {
+	own, gone := w.nextReport(), w.gone
+	got, err := firstAnswer(ctx, repeatAfter, func(ctx context.Context) (exchange, error) { return w.exchange(ctx, own, gone) })
+	if err := cmp.Or(err, refresh.Wait()); err != nil {
 		return view, roster, err
 	}
+	reports, orders := got.reports, got.orders
+	view.Moving = got.moving
 	deployment := w.Place.Deployment()
 	view.Owners = w.Place.Owners()
 	view.Roster, view.Intentions, roster = orders.Roster, orders.Intentions, orders.RosterRow
