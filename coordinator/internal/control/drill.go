@@ -63,7 +63,7 @@ func (s Failovers) StartForcedDrill(ctx context.Context, a Actor, move MoveReque
 		return nil, err
 	}
 	op := s.moves.operation(a, p.Failover.Plan.ID)
-	return op, op.start(ctx, p.Failover.Plan)
+	return op, op.start(ctx, p.Failover.Plan, nil)
 }
 
 // DrillLoss is what a real failure would have lost.

@@ -210,12 +210,7 @@ func (s Failovers) start(ctx context.Context, a Actor, p *FailoverPlan) (*Operat
 		return nil, err
 	}
 	op := s.moves.operation(a, p.Plan.ID)
-	prepareCtx, cancel := s.within(ctx)
-	defer cancel()
-	if err := op.conductor.Prepare(prepareCtx, p.owners); err != nil {
-		return nil, fail(Unavailable, checkArbiter, "%w", err)
-	}
-	return op, op.start(ctx, p.Plan)
+	return op, op.start(ctx, p.Plan, p.owners)
 }
 
 func (s Failovers) consentedPlan(ctx context.Context, a Actor, req FailoverRequest, consent Consent, planned func(*FailoverPlan)) (*FailoverPlan, error) {

@@ -20,9 +20,16 @@ import (
 
 // addFindings lists the plan's accounts that have such a finding in the target.
 func (s Failovers) addFindings(ctx context.Context, p *FailoverPlan) {
+	p.addFindings(s.listFindings(ctx))
+}
+
+func (s Failovers) listFindings(ctx context.Context) ([]reconcile.Finding, error) {
 	ctx, cancel := s.within(ctx)
 	defer cancel()
-	all, err := reconcile.List(ctx, s.Arbiter)
+	return reconcile.List(ctx, s.Arbiter)
+}
+
+func (p *FailoverPlan) addFindings(all []reconcile.Finding, err error) {
 	if err != nil { // For example, this process lacks the key of encrypted findings. That must not prevent a failover.
 		p.FindingsUnknown = err.Error()
 		return

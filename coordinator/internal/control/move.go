@@ -151,5 +151,5 @@ func (s Moves) StartMove(ctx context.Context, a Actor, req MoveRequest, hash str
 		return nil, err
 	}
 	op := s.operation(a, p.Plan.ID)
-	return op, op.start(ctx, p.Plan)
+	return op, op.start(ctx, p.Plan, nil)
 }

@@ -9,6 +9,8 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/participantstore"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/text"
@@ -64,12 +66,20 @@ func (s Moves) operation(a Actor, id string) *Operation {
 	return op
 }
 
-// start records a new operation, unless another one holds the lock.
-func (op *Operation) start(ctx context.Context, p failover.Plan) error {
-	pinCtx, cancel := op.service.within(ctx)
+// start records a new operation, unless another one holds the lock. owners, unless nil, are those of a failover's plan, whose first writes need no reads.
+func (op *Operation) start(ctx context.Context, p failover.Plan, owners *slot.Map) error {
+	limited, cancel := op.service.within(ctx)
 	defer cancel()
-	if err := pinParticipants(pinCtx, op.service.Arbiter); err != nil {
-		return fail(Unavailable, Action{Kind: ListParticipants}, "could not record where pinned accounts are; no slot was moved: %w", err)
+	var preparing errgroup.Group
+	if owners != nil {
+		preparing.Go(func() error { return op.conductor.Prepare(limited, owners) })
+	}
+	pinErr := pinParticipants(limited, op.service.Arbiter)
+	if err := preparing.Wait(); err != nil {
+		return fail(Unavailable, checkArbiter, "%w", err)
+	}
+	if pinErr != nil {
+		return fail(Unavailable, Action{Kind: ListParticipants}, "could not record where pinned accounts are; no slot was moved: %w", pinErr)
 	}
 	switch err := op.conductor.Start(ctx, p, time.Now()); {
 	case err == nil:

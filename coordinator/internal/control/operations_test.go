@@ -27,7 +27,7 @@ func TestTheLoserOfARaceLearnsWhoHoldsTheLock(t *testing.T) {
 		t.Fatal(err)
 	}
 	p.ID = "late"
-	err := s.Moves().operation(Actor{Name: "late"}, p.ID).start(t.Context(), p)
+	err := s.Moves().operation(Actor{Name: "late"}, p.ID).start(t.Context(), p, nil)
 	want := conduct.ErrBusy.Error() + ": handover held by test since " + at.UTC().Format(time.RFC3339) + ", of 1 slots from east to west"
 	if CodeOf(err) != Busy || !errors.Is(err, conduct.ErrBusy) || err.Error() != want {
 		t.Errorf("%v, want %s", err, want)
@@ -49,7 +49,7 @@ func TestNoSlotMovesToARegionThatHasNotHeardOfANewDatabaseServer(t *testing.T) {
 	file := &topology.File{Regions: map[string]topology.Region{"west": {Admin: []string{west.URL}}}}
 	s := &Service{File: file, Arbiter: a, Regions: adminclient.New(file, http.DefaultTransport, "", time.Minute), Timeout: time.Minute}
 	op := s.Moves().operation(Actor{Name: "test"}, "move")
-	if err := op.start(t.Context(), failover.Plan{ID: "move", Kind: failover.Handover, From: "east", To: "west", Slots: []int{0}, Batch: 1, DeadlineMillis: 5000, Who: "test"}); err != nil {
+	if err := op.start(t.Context(), failover.Plan{ID: "move", Kind: failover.Handover, From: "east", To: "west", Slots: []int{0}, Batch: 1, DeadlineMillis: 5000, Who: "test"}, nil); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := op.Drive(t.Context(), nil); CodeOf(err) != Incomplete || !strings.Contains(err.Error(), "tell west which server has the database of payments in east") {

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/paths"
 	"github.com/lockstep-tx/lockstep/region/arbiter"
@@ -43,13 +45,16 @@ func (s deployment) conductor(a Actor) *conduct.Conductor {
 func (s deployment) membership(ctx context.Context) (*arbiter.Deployment, *slot.Map, error) {
 	ctx, cancel := s.within(ctx)
 	defer cancel()
+	var owners *slot.Map
+	var reading errgroup.Group
+	reading.Go(func() (err error) { owners, err = s.Arbiter.Owners(ctx); return err })
 	dep, err := s.Arbiter.Deployment(ctx)
+	ownersErr := reading.Wait()
 	if err != nil {
 		return nil, nil, err
 	}
 	dep.Removed = append(dep.Removed, s.leftOut...)
-	owners, err := s.Arbiter.Owners(ctx)
-	return &dep, owners, err
+	return &dep, owners, ownersErr
 }
 
 // await repeats step until it returns "". It reports each new state, and fails if the state stays the same for longer than wait.

@@ -140,27 +140,23 @@ func (s Recovery) StartRecovery(ctx context.Context, a Actor, req RecoverRequest
 	}
 	r := &RecoveryRun{s: s, req: req, actor: a, report: RecoveryReport{Region: req.Region, Who: s.nameOf(a), Status: "running"}}
 	r.mode = manualRecovery{r}
-	return r, r.save(ctx)
-}
-
-func (r *RecoveryRun) save(ctx context.Context) error {
-	r.report.UpdatedMillis = time.Now().UnixMilli()
-	return r.s.writeRow(ctx, recoveryTable, r.req.Region, r.report)
+	return r, s.writeReport(ctx, r.report)
 }
 
 // Run performs the steps in order. Each is safe to repeat, so a new run resumes an interrupted one.
 func (r *RecoveryRun) Run(ctx context.Context, progress func(string)) error {
-	save := func() {
-		if err := r.save(context.WithoutCancel(ctx)); err != nil {
+	saver := startReportSaver(context.WithoutCancel(ctx), r.s.writeReport)
+	warn := func(err error) {
+		if err != nil {
 			progress("the console's view of this recovery is out of date" + because(err))
 		}
 	}
 	r.progress = func(line string) {
 		progress(line)
 		r.report.Lines = append(r.report.Lines[max(0, len(r.report.Lines)+1-reportLinesMax):], text.Shorten(line, 500))
-		save()
+		warn(saver.save(r.report))
 	}
-	defer save()
+	defer func() { warn(errors.Join(saver.save(r.report), saver.finish())) }()
 	if err := r.runSteps(ctx); err != nil {
 		r.report.Status = "stopped"
 		r.report.Problem = text.Shorten(err.Error(), 2000)

@@ -26,8 +26,7 @@ func (r automaticRejoin) steps() []recoveryStep {
 		{"catch up", r.seedingIfNeeded(catchUp)},
 		{"check for transactions in doubt", r.checkDoubts},
 		{"complete the failover", r.completeFailover},
-		{"compare the regions", r.compareChanges},
-		{"verify", r.verify},
+		{"compare and verify the regions", r.compareAndVerify},
 	}
 }
 
@@ -92,6 +91,21 @@ func (r automaticRejoin) completeFailover(ctx context.Context) error {
 		return r.liftPolicy(ctx, nil)
 	case r.report.Loss != "":
 		return r.replayLost(ctx)
+	}
+	return nil
+}
+
+// compareAndVerify overlaps the two. A verification that fails may have needed the comparison's repairs, so it is repeated.
+func (r automaticRejoin) compareAndVerify(ctx context.Context) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	early := make(chan error, 1)
+	go func() { early <- r.verifyOnce(ctx) }()
+	if err := r.compareChanges(ctx); err != nil {
+		return err
+	}
+	if err := <-early; err != nil {
+		return r.verify(ctx)
 	}
 	return nil
 }

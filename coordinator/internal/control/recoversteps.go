@@ -341,10 +341,13 @@ func (r *RecoveryRun) failBack(ctx context.Context) error {
 }
 
 func (r *RecoveryRun) verify(ctx context.Context) error {
-	return r.retry(ctx, r.wait(), func() error {
-		checks, err := r.s.monitor.verifyRegions(ctx, r.actor, 8)
-		return cmp.Or(err, firstFailure(checks))
-	})
+	return r.retry(ctx, r.wait(), func() error { return r.verifyOnce(ctx) })
+}
+
+// verifyOnce may run beside another step.
+func (r *RecoveryRun) verifyOnce(ctx context.Context) error {
+	checks, err := r.s.monitor.verifyRegions(ctx, r.actor, 8)
+	return cmp.Or(err, firstFailure(checks))
 }
 
 func firstFailure(checks []Check) error {

@@ -205,7 +205,8 @@ func (u Unattended) planTakeover(ctx context.Context, from string) (*FailoverPla
 	reads.Go(func() (err error) { state.owners, err = u.s.Arbiter.Owners(limited); return err })
 	reads.Go(func() (err error) { roster, _, err = u.s.Arbiter.Roster(limited); return err })
 	reads.Go(func() error { return u.requireNoPolicy(ctx) })
-	state.to = u.s.region(ctx, u.self)
+	reads.Go(func() error { state.to = u.s.region(ctx, u.self); return nil })
+	findings, findingsErr := u.s.failovers.listFindings(ctx)
 	if err := reads.Wait(); err != nil {
 		return nil, err
 	}
@@ -215,6 +216,6 @@ func (u Unattended) planTakeover(ctx context.Context, from string) (*FailoverPla
 	p := &FailoverPlan{owners: state.owners}
 	p.selectSlots(req, state, allSlots, &failover.Loss{Evidence: failover.Epoch, Risk: slot.Risk{Policy: slot.Allow, Complete: true}})
 	p.Plan.Who, p.Plan.Why = u.s.nameOf(u.actor), unattendedReason
-	u.s.failovers.addFindings(ctx, p)
+	p.addFindings(findings, findingsErr)
 	return p, nil
 }
