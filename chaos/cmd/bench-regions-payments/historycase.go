@@ -49,6 +49,7 @@ func (s *historyCase) comparison() []step {
 		{"throughput", true, s.throughput},
 		{"scan", s.selected("scan"), s.incrementalScan},
 		{"handover", s.selected("handover"), s.handovers},
+		{"rejoin", s.selected("rejoin"), s.rejoin},
 		{"leave --survive region", s.failsOverByHand(), s.endProtection},
 		{"failover", s.selected("failover"), s.failover},
 		{"backlog", s.selected("backlog") && s.isLarge, s.failoversWithBacklog},

@@ -9,7 +9,7 @@ import (
 type results struct {
 	peak, bytesPerPayment    float64
 	merchantWait, regionWait time.Duration
-	scan                     time.Duration
+	scan, untilProtected     time.Duration
 	outage, near, far        outage
 	// memory is the largest resident size of any process, in bytes. largest names that process.
 	memory  int64
@@ -48,6 +48,9 @@ func (b *historyCmd) reportLimits(r *results) {
 	if b.selected("handover") {
 		b.targets.AtMost("slowest payment in a handover of the largest merchant", "%.2f s", r.merchantWait.Seconds(), 2)
 		b.targets.AtMost("slowest payment in a handover of all slots", "%.2f s", r.regionWait.Seconds(), 2)
+	}
+	if b.selected("rejoin") {
+		b.targets.AtMost("from a region's start until the deployment is protected", "%.1f s", r.untilProtected.Seconds(), rejoinTarget.Seconds())
 	}
 	b.targets.AtMost("memory of the largest process, "+r.largest, "%.0f MB", float64(r.memory)/1e6, 512)
 }

@@ -49,7 +49,8 @@ func (row survivalRow) report(targets *bench.Targets, o schedules.Outcome) {
 		duration("longest wait of a request in a move", m.Load.LongestWait, min(row.move, moveWaitTarget))
 	}
 	if row.isPlanned {
-		figure("failed requests", "%.0f", float64(m.Load.Failed), 0, true)
+		figure("requests that had to be repeated", "%.0f", float64(m.Load.Failed), 0, true)
+		figure("of these, requests that were answered with an error", "%.0f", float64(m.Load.Refused), 0, true)
 	}
 	if o.Err == nil {
 		most, isLimited := o.Fault.MostFailovers()

@@ -46,6 +46,9 @@ func (o Order) Effects() map[string]int64 {
 	return map[string]int64{"buyer " + o.Buyer: -o.Amount, "merchant " + o.Merchant: o.Amount, "article " + o.Article: -1}
 }
 
+// ErrPending is the answer to a request that has outlasted its Prefer header.
+var ErrPending = errors.New("it is still in progress")
+
 // Outcome interprets the answer to a request that moves money. Without an outcome it returns an error.
 func Outcome(response bench.Response, err error) (history.Value, error) {
 	switch status := response.Status; {
@@ -55,6 +58,8 @@ func Outcome(response bench.Response, err error) (history.Value, error) {
 		return history.Committed, nil
 	case status == http.StatusUnprocessableEntity:
 		return history.Aborted, nil
+	case status == http.StatusAccepted:
+		return history.None, fmt.Errorf("%d: %s: %w", status, response.Body, ErrPending)
 	case status/100 == 4:
 		return history.None, fmt.Errorf("%w: %d: %s", ErrRejected, status, response.Body)
 	}

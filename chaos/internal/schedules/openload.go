@@ -2,12 +2,14 @@ package schedules
 
 import (
 	"context"
+	"errors"
 	"math/rand/v2"
 	"sync"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/chaos/history"
 	"github.com/lockstep-tx/lockstep/chaos/internal/bench"
+	"github.com/lockstep-tx/lockstep/chaos/internal/checkout"
 	"github.com/lockstep-tx/lockstep/chaos/proc"
 )
 
@@ -43,6 +45,8 @@ type LoadMeasures struct {
 	// LongestWait is that of a request sent during a drain or a failback, with its repeats. Failed counts those that had to be repeated.
 	LongestWait time.Duration
 	Failed      int
+	// Refused counts those of Failed that got an error from the service. The others outlasted the client's patience, as some do without a move.
+	Refused int
 }
 
 type loadMeter struct {
@@ -63,7 +67,7 @@ func (m *loadMeter) watchWaits(on bool) {
 }
 
 // addAttempt takes the time of the request's first attempt, and reports whether its wait is the longest so far.
-func (m *loadMeter) addAttempt(first time.Time, o *order) (isLongest bool) {
+func (m *loadMeter) addAttempt(first time.Time, o *order, isRefused bool) (isLongest bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	isAnswered := o.Answers[len(o.Answers)-1].Value != history.None
@@ -75,6 +79,9 @@ func (m *loadMeter) addAttempt(first time.Time, o *order) (isLongest bool) {
 	}
 	if !isAnswered && len(o.Answers) == 1 {
 		m.measures.Failed++
+		if isRefused {
+			m.measures.Refused++
+		}
 	}
 	waited := time.Since(first)
 	isLongest = waited > m.measures.LongestWait
@@ -176,7 +183,8 @@ func (p *player) sendToBalancer(ctx context.Context, o *order) history.Value {
 		if p.Rate == 0 { // The benchmark's load may exceed what the machine can serve.
 			p.countWatched(err != nil)
 		}
-		if isLongest := p.meter.addAttempt(first, o); isLongest && p.Rate > 0 && time.Since(first) > longWait {
+		isSlow := errors.Is(err, context.DeadlineExceeded) || errors.Is(err, checkout.ErrPending)
+		if isLongest := p.meter.addAttempt(first, o, !isSlow); isLongest && p.Rate > 0 && time.Since(first) > longWait {
 			p.say("%s to %s has waited %.1f s since %s: %+v", o.Key, o.to, time.Since(first).Seconds(), first.UTC().Format("15:04:05.0"), o.Answers)
 		}
 		if err == nil || bench.Sleep(ctx, retryPause) != nil {
