@@ -7,7 +7,6 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
-	"strings"
 
 	"golang.org/x/sync/errgroup"
 
@@ -263,9 +262,9 @@ func (r *RecoveryRun) divergent(ctx context.Context, plan *Abandoned) (cases []s
 	if err != nil {
 		return []string{"the divergent transactions are unknown" + because(err)}
 	}
-	for _, cause := range all.Unheard {
-		if region, _, _ := strings.Cut(cause, " "); !slices.Contains(r.absent, region) {
-			cases = append(cases, "the divergent transactions are unknown: "+text.Escape(cause))
+	for _, u := range all.unanswered {
+		if !slices.Contains(r.absent, u.region) {
+			cases = append(cases, "the divergent transactions are unknown: "+text.Escape(u.text))
 		}
 	}
 	for _, d := range all.Transactions {

@@ -58,7 +58,13 @@ type Divergences struct {
 	Transactions []*Divergent `json:"transactions"`
 	// Unheard says why the list may be incomplete.
 	Unheard []string `json:"unheard,omitempty"`
+
+	// unanswered is Unheard with each entry's region.
+	unanswered []unansweredRegion
 }
+
+// unansweredRegion is a region that has not answered a request. text says so in a whole sentence.
+type unansweredRegion struct{ region, text string }
 
 const divergencePage = 1000
 
@@ -94,7 +100,10 @@ func (s Recovery) divergentOutcomes(ctx context.Context) (*Divergences, error) {
 	}
 	byGid, unheard := s.divergenceRecords(ctx)
 	waits, more := s.waitingReasons(ctx)
-	all := &Divergences{Transactions: []*Divergent{}, Unheard: append(unheard, more...)}
+	all := &Divergences{Transactions: []*Divergent{}, unanswered: append(unheard, more...)}
+	for _, u := range all.unanswered {
+		all.Unheard = append(all.Unheard, u.text)
+	}
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(conduct.AsksAtOnce)
 	for gid, d := range byGid {
@@ -120,7 +129,7 @@ func (d *Divergent) agrees() bool {
 	return d.Waits == "" && (d.Theirs == d.Ours || d.Theirs == "abort" && d.Ours == "unknown")
 }
 
-func (s Recovery) divergenceRecords(ctx context.Context) (byGid map[string]*Divergent, unheard []string) {
+func (s Recovery) divergenceRecords(ctx context.Context) (byGid map[string]*Divergent, unheard []unansweredRegion) {
 	byGid = map[string]*Divergent{}
 	var mu sync.Mutex
 	var all sync.WaitGroup
@@ -131,7 +140,7 @@ func (s Recovery) divergenceRecords(ctx context.Context) (byGid map[string]*Dive
 			mu.Lock()
 			defer mu.Unlock()
 			if err != nil {
-				unheard = append(unheard, fmt.Sprintf("%s did not return its divergence record: %v", region, err))
+				unheard = append(unheard, unansweredRegion{region, fmt.Sprintf("%s did not return its divergence record: %v", region, err)})
 			}
 			for _, info := range list {
 				gather(byGid, region, info)
@@ -139,7 +148,7 @@ func (s Recovery) divergenceRecords(ctx context.Context) (byGid map[string]*Dive
 		})
 	}
 	all.Wait()
-	slices.Sort(unheard)
+	slices.SortFunc(unheard, func(a, b unansweredRegion) int { return cmp.Compare(a.region, b.region) })
 	return byGid, unheard
 }
 
@@ -185,7 +194,7 @@ func gather(byGid map[string]*Divergent, region string, info *replica.Divergence
 }
 
 // waitingReasons returns, by gid, why returned regions have not completed the recovery of their transactions.
-func (s Recovery) waitingReasons(ctx context.Context) (reasons map[string]string, unheard []string) {
+func (s Recovery) waitingReasons(ctx context.Context) (reasons map[string]string, unheard []unansweredRegion) {
 	reasons = map[string]string{}
 	names := s.File.Names()
 	regions := make([]Region, len(names))
@@ -196,7 +205,7 @@ func (s Recovery) waitingReasons(ctx context.Context) (reasons map[string]string
 	all.Wait()
 	for i, r := range regions {
 		if r.Status == nil {
-			unheard = append(unheard, fmt.Sprintf("%s did not report its recovery state: %s", names[i], r.Error))
+			unheard = append(unheard, unansweredRegion{names[i], fmt.Sprintf("%s did not report its recovery state: %s", names[i], r.Error)})
 			continue
 		}
 		for _, d := range r.Status.Diverged {
