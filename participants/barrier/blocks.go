@@ -167,7 +167,7 @@ func (b *Barrier) Unadopted(ctx context.Context, tx *sql.Tx, slots []int) ([]Blo
 	for _, slot := range slots {
 		blocks = append(blocks, bySlot[slot]...)
 	}
-	return slices.DeleteFunc(blocks, func(block Block) bool { return !strings.HasPrefix(block.Cause, history.AdoptionRefused) }), err
+	return slices.DeleteFunc(blocks, func(block Block) bool { return !history.IsAdoptionBlock(block.Cause) }), err
 }
 
 func (b *Barrier) blocksOfSlots(ctx context.Context, tx *sql.Tx, slots []int) (map[int][]Block, error) {

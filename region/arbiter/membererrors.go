@@ -1,11 +1,11 @@
 package arbiter
 
 import (
-	"slices"
 	"strings"
 
-	"go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+
+	"github.com/lockstep-tx/lockstep/region/etcdread"
 )
 
 // memberErrors are those in a member's status, where etcd lists its alarms only as text.
@@ -15,6 +15,5 @@ func (e memberErrors) Error() string { return strings.Join(e, "; ") }
 
 // Is matches rpctypes.ErrNoSpace while the member has that alarm.
 func (e memberErrors) Is(target error) bool {
-	isNoSpace := func(text string) bool { return strings.Contains(text, etcdserverpb.AlarmType_NOSPACE.String()) }
-	return target == rpctypes.ErrNoSpace && slices.ContainsFunc(e, isNoSpace)
+	return target == rpctypes.ErrNoSpace && etcdread.HasNoSpaceAlarm(e)
 }

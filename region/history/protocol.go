@@ -48,6 +48,9 @@ var ErrRefused = errors.New("the replica cannot take over")
 // AdoptionRefused starts the cause of a block that an adoption has stored.
 const AdoptionRefused = "its adoption was refused: "
 
+// IsAdoptionBlock decodes the kind of a stored block. The row has no column for it, so every release starts the cause with a marker.
+func IsAdoptionBlock(cause string) bool { return strings.HasPrefix(cause, AdoptionRefused) }
+
 // HomeWasBlocked is the cause of a replica's block that only mirrors its home's. It says nothing against the replica's rows.
 const HomeWasBlocked = AdoptionRefused + "its home had blocked it when a region rejoined"
 

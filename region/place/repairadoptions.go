@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -57,7 +56,7 @@ func (p *Place) repairParticipants(ctx context.Context) error {
 		blocked, listErr := p.BlockedAccounts(ctx, &part)
 		err = errors.Join(err, listErr)
 		for _, account := range blocked {
-			if !strings.HasPrefix(account.Cause, history.AdoptionRefused) {
+			if !history.IsAdoptionBlock(account.Cause) {
 				continue
 			}
 			repairs.Go(func() error {

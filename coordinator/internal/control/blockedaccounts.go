@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
-	"strings"
 
 	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
 	"github.com/lockstep-tx/lockstep/region/history"
@@ -26,7 +25,7 @@ import (
 type passedAccounts []place.AccountProblem
 
 func isAdoptionBlock(p place.AccountProblem) bool {
-	return p.Account != "" && strings.HasPrefix(p.Cause, history.AdoptionRefused)
+	return p.Account != "" && history.IsAdoptionBlock(p.Cause)
 }
 
 // passed returns nothing for an operator's command, whose success means that every account is usable.

@@ -75,7 +75,13 @@ func (s *Survival) whyOut(region string) string {
 
 func (status *Status) hasAutomaticOperation() bool {
 	run := status.Operation
-	return status.Survival.isUnattended() && run != nil && run.Status == failover.Running && strings.HasPrefix(run.Plan.Why, unattendedReason)
+	return status.Survival.isUnattended() && run != nil && run.Status == failover.Running && isAutomatic(&run.Plan)
+}
+
+// isAutomatic decodes who has started a stored plan. The plan has no field for that, so every release starts the reason with a marker.
+func isAutomatic(plan *failover.Plan) bool {
+	marker, _, _ := strings.Cut(plan.Why, ": ")
+	return marker == unattendedReason
 }
 
 // adviseFailover is for slots that await a failover or its recovery.

@@ -25,11 +25,12 @@ func TestStatusLeadsWithWhatSurvivalNeeds(t *testing.T) {
 		text   string
 		next   Action
 	}{
-		"the last current region":  {survival.Member{}, westFails, "bring west back", Action{Kind: CheckRegion, Region: "west"}},
-		"a covered region follows": {survival.Member{Covered: true}, westFails, "automatically", Action{Kind: ShowStatus}},
-		"a relapse":                {survival.Member{State: survival.Current, Failovers: 3}, func(*Status) {}, "20 minutes", Action{Kind: ShowStatus}},
-		"an automatic failback":    {current, moves(unattendedReason + ": it is current"), "the coordinators drive it", Action{Kind: ShowStatus}},
-		"an operator's handover":   {current, moves("maintenance"), "interrupted", Action{Kind: Resume}},
+		"the last current region":      {survival.Member{}, westFails, "bring west back", Action{Kind: CheckRegion, Region: "west"}},
+		"a covered region follows":     {survival.Member{Covered: true}, westFails, "automatically", Action{Kind: ShowStatus}},
+		"a relapse":                    {survival.Member{State: survival.Current, Failovers: 3}, func(*Status) {}, "20 minutes", Action{Kind: ShowStatus}},
+		"an automatic failback":        {current, moves(unattendedReason + ": it is current"), "the coordinators drive it", Action{Kind: ShowStatus}},
+		"an operator's handover":       {current, moves("maintenance"), "interrupted", Action{Kind: Resume}},
+		"a reason that names the flag": {current, moves(unattendedReason + " needs a rehearsal"), "interrupted", Action{Kind: Resume}},
 		"a covered region without its participant": {survival.Member{Covered: true}, func(s *Status) {
 			westFails(s)
 			restarted := health.Observed(health.Participant, "east", "pay", errors.New("its database server is new"))

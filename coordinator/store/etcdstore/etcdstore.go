@@ -14,7 +14,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -221,8 +220,7 @@ func (s *Store) Usage(ctx context.Context) (engine.Usage, error) {
 	if err != nil {
 		return engine.Usage{}, fmt.Errorf("etcd status: %w", err)
 	}
-	alarm := slices.ContainsFunc(st.Errors, func(text string) bool { return strings.Contains(text, "NOSPACE") })
-	return engine.Usage{UsedBytes: st.DbSizeInUse, QuotaBytes: st.DbSizeQuota, NoSpace: alarm}, nil
+	return engine.Usage{UsedBytes: st.DbSizeInUse, QuotaBytes: st.DbSizeQuota, NoSpace: etcdread.HasNoSpaceAlarm(st.Errors)}, nil
 }
 
 // Maintain compacts the history every interval until ctx ends: nothing here reads the past but the watches, which

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/region/history"
@@ -133,7 +132,7 @@ func (s *stateScan) expectsRepair(region string, a *audit) bool {
 		return false
 	}
 	for _, block := range a.Blocks {
-		if owner := s.Owners[slot.Of(block.Account)]; owner.Region == region && !owner.Forced() && strings.HasPrefix(block.Cause, history.AdoptionRefused) {
+		if owner := s.Owners[slot.Of(block.Account)]; owner.Region == region && !owner.Forced() && history.IsAdoptionBlock(block.Cause) {
 			return len(s.Owners.Unrecovered()) == 0
 		}
 	}

@@ -201,7 +201,7 @@ const (
 func MarkEqualButBlocked(f *Finding, cause string) {
 	f.Text = equalButBlocked(f, cause)
 	f.BlockedBy = OtherBlock
-	if strings.HasPrefix(cause, history.AdoptionRefused) { // Participants store the kind as this marker.
+	if history.IsAdoptionBlock(cause) {
 		f.BlockedBy = AdoptionBlock
 	}
 }
