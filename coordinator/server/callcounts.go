@@ -65,17 +65,18 @@ func (p *partCounter) watchCall(c *engine.Call) func(engine.CallResult) {
 		return nil
 	}
 	call := p.Begin(key)
-	return func(result engine.CallResult) {
-		switch {
-		case result.Unanswered:
-			call.End(callcount.Failed)
-		// A client can provoke an error in every region, so only the probes judge a participant that answers with one.
-		case result.Outcome == txn.Unknown, result.Outcome == txn.Stale, result.Outcome == txn.Deferred:
-			call.End(callcount.Neutral)
-		default:
-			call.End(callcount.Succeeded)
-		}
+	return func(result engine.CallResult) { call.End(outcomeOfCall(result)) }
+}
+
+func outcomeOfCall(result engine.CallResult) callcount.Outcome {
+	switch {
+	case result.Unanswered:
+		return callcount.Failed
+	// A client can provoke an error in every region, so only the probes judge a participant that answers with one.
+	case result.Outcome == txn.Unknown, result.Outcome == txn.Stale, result.Outcome == txn.Deferred:
+		return callcount.Neutral
 	}
+	return callcount.Succeeded
 }
 
 // watchDelivery is place.Config.WatchDelivery.
@@ -85,15 +86,16 @@ func (p *partCounter) watchDelivery(participant, region string) func(error) {
 }
 
 func (p *partCounter) noteRead(database, home string, took time.Duration, err error) {
-	key, isCounted := p.participantKey(database, home)
-	_, isUnanswered := errors.AsType[*url.Error](err)
-	switch {
-	case !isCounted:
-	case err == nil || isUnanswered:
-		p.Note(key, took, outcomeOf(err))
-	default:
-		p.Note(key, took, callcount.Neutral)
+	if key, isCounted := p.participantKey(database, home); isCounted {
+		p.Note(key, took, outcomeOfRead(err))
 	}
+}
+
+func outcomeOfRead(err error) callcount.Outcome {
+	if _, isUnanswered := errors.AsType[*url.Error](err); err == nil || isUnanswered {
+		return outcomeOf(err)
+	}
+	return callcount.Neutral
 }
 
 // watchProbe counts a probe of a participant in this region, whose result is nil if it was cancelled. A fault that a failover would not cure is no failure.
@@ -108,18 +110,22 @@ func (p *partCounter) watchProbe(database string) func(*health.Component) {
 			call.End(callcount.Neutral)
 			return
 		}
-		cause, outcome := survival.Down, callcount.Failed
-		switch {
-		case c.HasTimedOut:
-			cause = survival.TimedOut
-		case !c.NeedsFailover():
-			cause, outcome = survival.Works, callcount.Succeeded
-		case c.Store != "":
-			cause = survival.Outdated
-		}
+		cause, outcome := judgeProbe(c)
 		p.causes.Store(key, cause)
 		call.End(outcome)
 	}
+}
+
+func judgeProbe(c *health.Component) (survival.Cause, callcount.Outcome) {
+	switch {
+	case c.HasTimedOut:
+		return survival.TimedOut, callcount.Failed
+	case !c.NeedsFailover():
+		return survival.Works, callcount.Succeeded
+	case c.Store != "":
+		return survival.Outdated, callcount.Failed
+	}
+	return survival.Down, callcount.Failed
 }
 
 // callWatch returns invoke.Config.Watch.

@@ -63,16 +63,17 @@ func (s *Server) drainRegion(ctx context.Context) {
 // isLeaving reports whether clients should go elsewhere before a stop. A region that has most slots is still needed, because the others may have none.
 func (s *Server) isLeaving() bool {
 	w := s.regions.watcher.Load()
-	if w == nil || !w.IsLeaving() {
-		return false
-	}
+	return w != nil && w.IsLeaving() && !hasMostSlots(s.cfg.Region, s.homeOf)
+}
+
+func hasMostSlots(region string, homeOf func(n int) string) bool {
 	own := 0
 	for n := range slot.Count {
-		if s.homeOf(n) == s.cfg.Region {
+		if homeOf(n) == region {
 			own++
 		}
 	}
-	return own <= slot.Count/2
+	return own > slot.Count/2
 }
 
 // notCurrent is Watcher.NotCurrent for the parts that start before the watcher.

@@ -64,6 +64,7 @@ func TestChoose(t *testing.T) {
 		"an overload that serves none": {always(Part{Kind: Participant, Region: "east", Name: "ledger", Calls: Calls{Late: 200, Demand: 200}}), "east", 6},
 		"a dead store in an overload":  {always(calls("east", "ledger", 0, 200), Part{Kind: Store, Cause: Down}), "east", 6},
 		"errors, and a failed probe":   {always(Part{Kind: Participant, Region: "east", Name: "ledger", Cause: Down, Calls: Calls{Timely: 50}}), "east", 6},
+		"an outdated database":         {always(Part{Kind: Participant, Region: "east", Name: "ledger", Cause: Outdated, Calls: Calls{Timely: 50}}), "east", 6},
 		"a starting coordinator":       {always(Part{Kind: Store, Cause: Starting}), "", 0},
 		"a slow link":                  {always(calls("west", "ledger", 0, 40)), "west", 6},
 		"a slow link, and the arbiter": {always(calls("west", "ledger", 0, 40), Part{Kind: Store, Calls: Calls{Timely: 7, Late: 3}}), "east", 6},
@@ -114,6 +115,16 @@ func TestARegionVanishesOnlyIfItsPingsAndReportsStopTogether(t *testing.T) {
 		}
 		if got != c.want {
 			t.Errorf("%s: it is silent after %v, want %v", name, got, c.want)
+		}
+	}
+}
+
+func TestARestartIsNoLinkFault(t *testing.T) {
+	east := Health{Name: "east", Reports: []Report{{Unreachable: []string{"west"}}}}
+	for hasRecentStop, want := range map[bool]float64{false: 1, true: 0} {
+		west := Health{Name: "west", Reports: []Report{{}}, hasRecentStop: hasRecentStop}
+		if got := measure([]Health{east, west}, 0).linkLoss(&east, &west); got != want {
+			t.Errorf("with a recent stop %t: got %v, want %v", hasRecentStop, got, want)
 		}
 	}
 }

@@ -89,6 +89,7 @@ func TestDecide(t *testing.T) {
 		{"drained", changes{drained(Drained{})}, Action{Kind: Drain, Region: "west"}},
 		{"drained and empty", changes{drained(Drained{}), taken, is("west", Member{State: Current, Displaced: true})}, Action{}},
 		{"kept out while it joins", changes{drained(Drained{KeepOut: true}), taken, is("west", Member{State: Joining})}, west(Record, Member{})},
+		{"stopping while it joins", changes{func(v *View) { v.Regions[1].Leaving = true }, taken, is("west", Member{State: Joining})}, west(Record, Member{})},
 		{"returned during its drain", changes{moving("east"), func(v *View) { v.Intentions.NoteHome(1, "west") }}, west(FailBack, Member{State: Current})},
 		{"kept out", changes{drained(Drained{KeepOut: true}), taken, westOut}, Action{}},
 		{"an aborted failback", changes{is("west", Member{State: Current, Displaced: true}),
