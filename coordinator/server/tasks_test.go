@@ -13,7 +13,7 @@ func TestBackgroundTasksReportTheirLastSuccess(t *testing.T) {
 	s := survive(t, func(int) string { return "west" })
 	var status RegionStatus
 	for _, task := range strings.Fields(`confinement probe-etcd slot-owners membership store-witness replication applier unreplicated-age paths
-		file-descriptors reserved-funds find-doubts prove-commits mark-altered abort-unbegun forget-decisions`) {
+		connections file-descriptors reserved-funds find-doubts prove-commits mark-altered abort-unbegun forget-decisions`) {
 		eventually(t, task+" has completed a round", func() bool {
 			code, _, body := ask(t, web(t, nil), "GET", "http://"+s.addr.Admin+"/v1/region/status", "", "")
 			if err := json.Unmarshal([]byte(body), &status); err != nil || code != http.StatusOK {
@@ -30,6 +30,11 @@ func TestBackgroundTasksReportTheirLastSuccess(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, _, metrics := ask(t, web(t, nil), "GET", "http://"+s.addr.Admin+"/metrics", "", "")
+	for _, task := range []string{"operations", "registration", "embedded-etcd", "seed", "kafka-topic", "participant-recovery"} {
+		if strings.Contains(metrics, `{task="`+task+`"}`) {
+			t.Errorf("%s has no rounds, but a metric that would stay at 0", task)
+		}
+	}
 	for task := range status.TaskSuccessMillis {
 		if !strings.Contains(metrics, `lockstep_task_last_success_timestamp_seconds{task="`+task+`"}`) {
 			t.Errorf("the metrics lack %s", task)
