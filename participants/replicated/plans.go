@@ -87,13 +87,14 @@ func planConflict(stored entry) error {
 // replaceHold posts the plan in the coordinator's record instead of the hold's, because every other region posts that one.
 // They differ if a client's own try was planned apart from its registration, or if a failed region returns another record.
 //
-// The home first checks that plan as a try would. If the account cannot bear it, the call fails and is repeated.
+// The home first checks another plan or amount as a try would. If the account cannot bear it, the call fails and is repeated.
 func (a *account) replaceHold(ctx context.Context, call *barrier.Call, hold, recorded entry) error {
 	if err := a.transition(hold, pending, voided); err != nil {
 		return err
 	}
 	mustCheck := !call.Apply
-	if call.Apply { // After a failover, a home gets its confirms as applies.
+	reservesOtherwise := !hold.isFor(recorded) || plans.Has([]byte(recorded.Payload))
+	if call.Apply && reservesOtherwise { // After a failover, a home gets its confirms as applies.
 		var err error
 		if mustCheck, _, err = a.isHome(ctx, call); err != nil {
 			return err
