@@ -77,10 +77,13 @@ func (s *Server) unready() string {
 	// All coordinators share the journal's databases, so one failed database must not take them out of the load balancer.
 	hasJournal := slices.ContainsFunc(s.monitors, func(m monitor) bool { return m.database != nil && m.Err(readyGrace) == nil })
 	for _, m := range s.monitors {
-		if m.database != nil && hasJournal {
+		isOptional := m.database != nil && hasJournal || m.target.Kind == health.Kafka && s.cfg.ReadyWithoutKafka
+		err := m.Err(readyGrace)
+		if isOptional || err == nil {
 			continue
 		}
-		if m.Err(readyGrace) != nil && (m.target.Kind != health.Kafka || !s.cfg.ReadyWithoutKafka) {
+		// A load balancer has no better choice than the last serving region, which can commit for a while without its journal or Kafka.
+		if m.target.Kind == health.Etcd || errors.Is(err, health.ErrStarting) || !s.isLastRegion() {
 			return m.Name + " does not accept writes; see the log or run lockstep doctor"
 		}
 	}

@@ -2,9 +2,11 @@ package server
 
 import (
 	"net/http"
+	"slices"
 	"testing"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/coordinator/internal/health"
 	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/region/arbiter"
 )
@@ -57,4 +59,25 @@ func TestARegionIsReadyOnlyWhereBeginsAreAccepted(t *testing.T) {
 			t.Error("the process is to be ready")
 		}
 	})
+}
+
+func TestTheLastRegionStaysReadyWithoutKafka(t *testing.T) {
+	t.Parallel()
+	for firstOwner, wantsReady := range map[string]bool{"west": true, "east": false} {
+		s := survive(t, func(n int) string {
+			if n == 0 {
+				return firstOwner
+			}
+			return "west"
+		}, "--survive=region")
+		eventually(t, "Kafka's probe has failed", func() bool {
+			return slices.ContainsFunc(s.monitors, func(m monitor) bool { return m.target.Kind == health.Kafka && m.FailingFor() > 0 })
+		})
+		cfg := s.cfg
+		cfg.ReadyWithoutKafka = false
+		strict := &Server{cfg: cfg, regions: s.regions, monitors: s.monitors, runner: s.runner}
+		if why := strict.unready(); (why == "") != wantsReady {
+			t.Errorf("with slot 0 in %s, it is unready because %q", firstOwner, why)
+		}
+	}
 }

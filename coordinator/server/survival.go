@@ -67,13 +67,21 @@ func (s *Server) isLeaving() bool {
 }
 
 func hasMostSlots(region string, homeOf func(n int) string) bool {
-	own := 0
+	return countSlots(region, homeOf) > slot.Count/2
+}
+
+// isLastRegion reports whether no other region has slots under --survive region.
+func (s *Server) isLastRegion() bool {
+	return s.regions != nil && s.regions.place.Owners() != nil && s.usesSurvival() && countSlots(s.cfg.Region, s.homeOf) == slot.Count
+}
+
+func countSlots(region string, homeOf func(n int) string) (own int) {
 	for n := range slot.Count {
 		if homeOf(n) == region {
 			own++
 		}
 	}
-	return own > slot.Count/2
+	return own
 }
 
 // notCurrent is Watcher.NotCurrent for the parts that start before the watcher.
