@@ -374,6 +374,7 @@ func (w *Watcher) perform(ctx context.Context, action survival.Action, view surv
 		log.Info("an automatic step is complete")
 		w.setProblem("")
 		w.failures.Store(0)
+		w.conflictRevision.Store(0)
 		return true
 	// The next round decides again from the newer state. A conflict that recurs at the same roster is a failure.
 	case ctx.Err() != nil, errors.Is(err, arbiter.ErrChanged) && w.conflictRevision.Swap(roster.Rev) != roster.Rev:
