@@ -66,6 +66,25 @@ func TestADrainAndARollingRestartFailNoPayment(t *testing.T) {
 	l.end(time.Minute, nil)
 }
 
+func TestADrainedRegionThatHasStoodInKeepsItsOwnSlots(t *testing.T) {
+	t.Parallel()
+	s := newSurvivor(t)
+	s.restartWith(surviveFlags...)
+	s.awaitProtected()
+	l := s.pay(2)
+	s.region(1, "--although-it-answers", "failover", "--from", "east", "--to", "west", "--confirm-region", "east")
+	s.region(2, "--wait must not be negative", "drain", "east", "--wait=-1s")
+	s.region(0, "east is drained", "drain", "east")
+
+	s.killRegion("west")
+	s.awaitSoleOwner("east", l)
+	s.region(0, "east is current, and serves its slots", "return", "east")
+	s.revive("west")
+	s.region(0, "west is current, and serves its slots", "return", "west")
+	s.requireSlots("east", slot.Count/2)
+	s.finish(l)
+}
+
 func TestAnOperatorsFailoverIsCompleteWhileTheAutomationIsOff(t *testing.T) {
 	t.Parallel()
 	s := newSurvivor(t)

@@ -307,7 +307,7 @@ func (v *View) rebuild(h *Health) Action {
 }
 
 func (v *View) hasSlotsAway(region string) bool {
-	return v.Roster.Regions[region].Displaced || len(v.Intentions.Homes[region]) > 0
+	return v.Roster.Regions[region].Displaced || v.Intentions.AwaitsReturn(region, v.Owners)
 }
 
 func (v *View) failBack(h *Health) Action {
@@ -315,7 +315,7 @@ func (v *View) failBack(h *Health) Action {
 	isRecovering := slices.ContainsFunc(v.Owners[:], func(o slot.Owner) bool { return o.Lost != 0 })
 	isLeftOfDrain := slices.Index(v.Moving, h.Name) == 0 && len(v.Intentions.Homes[h.Name]) > 0
 	awaitsOtherMove := len(v.Moving) == 2 && v.Moving[1] != h.Name && !isLeftOfDrain
-	hasSlotsAway := v.hasSlotsAway(h.Name)
+	hasSlotsAway := v.hasSlotsAway(h.Name) || isLeftOfDrain
 	switch {
 	// Another region decides, because a region's own watcher sees neither its links nor whether others serve better.
 	case v.heirOf(h.Name) != v.Self || m.State != Current || isRecovering || awaitsOtherMove || v.isDrained(h.Name) || v.Intentions.AutomationOff:

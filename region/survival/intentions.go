@@ -37,15 +37,35 @@ type Drained struct {
 
 // NoteHome says where a slot will return, unless an earlier drain has.
 func (i *Intentions) NoteHome(n int, region string) {
-	for _, slots := range i.Homes {
-		if slices.Contains(slots, n) {
-			return
-		}
+	if i.HomeOf(n) != "" {
+		return
 	}
 	if i.Homes == nil {
 		i.Homes = map[string][]int{}
 	}
 	i.Homes[region] = append(i.Homes[region], n)
+}
+
+// HomeOf returns the region to which a drained slot will return, or "".
+func (i *Intentions) HomeOf(n int) string {
+	for region, slots := range i.Homes {
+		if slices.Contains(slots, n) {
+			return region
+		}
+	}
+	return ""
+}
+
+// ForgetHomes drops the notes on some of a region's slots.
+func (i *Intentions) ForgetHomes(region string, forgets func(n int) bool) {
+	if slots, isNoted := i.Homes[region]; isNoted {
+		i.Homes[region] = slices.DeleteFunc(slots, forgets)
+	}
+}
+
+// AwaitsReturn reports whether a drain has moved a slot that is not back in its region yet.
+func (i *Intentions) AwaitsReturn(region string, owners *slot.Map) bool {
+	return slices.ContainsFunc(i.Homes[region], func(n int) bool { return owners[n].Region != region || owners[n].Status != slot.Active })
 }
 
 // isDrained holds after an operator's command, and while the region's coordinators stop with --drain-on-stop.

@@ -3,6 +3,8 @@ package survival
 import (
 	"reflect"
 	"testing"
+
+	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
 func TestAStopWaitsOnlyForAnHeirThatCanBecomeCurrent(t *testing.T) {
@@ -31,6 +33,17 @@ func TestASlotKeepsItsFirstHome(t *testing.T) {
 	i.NoteHome(2, "north")
 	if want := map[string][]int{"west": {1}, "north": {2}}; !reflect.DeepEqual(i.Homes, want) {
 		t.Errorf("got %v, want %v", i.Homes, want)
+	}
+}
+
+func TestOnlyANotedSlotThatIsElsewhereCausesAFailback(t *testing.T) {
+	for owner, want := range map[string]Kind{"west": Wait, "east": FailBack} {
+		v := healthyView()
+		v.Intentions.NoteHome(1, "west")
+		v.Owners[1] = slot.Owner{Region: owner, Status: slot.Active, Strict: true}
+		if got := Decide(*v).Kind; got != want {
+			t.Errorf("with the slot in %s: got %q, want %q", owner, got, want)
+		}
 	}
 }
 

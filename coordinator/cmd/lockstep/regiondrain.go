@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"time"
 
@@ -17,6 +18,14 @@ type orderFlags struct {
 
 type awaitFlag struct {
 	Wait time.Duration `help:"How long to wait without progress. With 0, the command only records the order. The coordinators continue in any case." default:"2m"`
+}
+
+// Validate refuses a negative wait.
+func (f awaitFlag) Validate() error {
+	if f.Wait < 0 {
+		return errors.New("--wait must not be negative")
+	}
+	return nil
 }
 
 // give prints an order's effect before it records the order. It reports whether it has recorded it.
@@ -39,7 +48,7 @@ func (f *orderFlags) give(e *env, order func(control.OrderOptions) (control.Orde
 // await ends a command that has recorded its order.
 func (f awaitFlag) await(e *env, done string, wait func(time.Duration, func(string)) error) error {
 	progress := func(line string) { _, _ = fmt.Fprintln(e.out, " ", shown(line)) } // The last line reports a closed output.
-	if f.Wait <= 0 {
+	if f.Wait == 0 {
 		done = "the order is recorded"
 	} else if err := wait(f.Wait, progress); err != nil {
 		return fmt.Errorf("the order is recorded and still holds, but is not carried out yet: %w", err)

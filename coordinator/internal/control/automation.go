@@ -145,25 +145,34 @@ func (s Automation) requireNewCoordinators(ctx context.Context) error {
 
 // AwaitDrained returns when the other regions serve all of a region's slots with their accounts. wait limits a period without progress.
 func (s Automation) AwaitDrained(ctx context.Context, region string, wait time.Duration, progress func(string)) error {
-	return s.awaitPlacement(ctx, wait, progress, func(_ *arbiter.Orders, owners *slot.Map) string {
-		if n := ownedBy(owners, region); n > 0 {
-			return fmt.Sprintf("%s has %d slots left", region, n)
-		}
-		return ""
-	})
+	return s.awaitPlacement(ctx, wait, progress, func(orders *arbiter.Orders, owners *slot.Map) string { return pendingDrain(region, orders, owners) })
+}
+
+// pendingDrain says what a region's drain still lacks, or returns "".
+func pendingDrain(region string, orders *arbiter.Orders, owners *slot.Map) string {
+	switch n := ownedBy(owners, region); {
+	case n > 0:
+		return fmt.Sprintf("%s has %d slots left", region, n)
+	case orders.Intentions.Drains[region].KeepOut && !orders.Roster.IsOut(region): // Openings would wait for it.
+		return region + " is not out yet"
+	}
+	return ""
 }
 
 // AwaitReturned returns when a region is current, and serves its slots with their accounts.
 func (s Automation) AwaitReturned(ctx context.Context, region string, wait time.Duration, progress func(string)) error {
-	return s.awaitPlacement(ctx, wait, progress, func(orders *arbiter.Orders, owners *slot.Map) string {
-		switch m := orders.Roster.Regions[region]; {
-		case m.State != survival.Current:
-			return fmt.Sprintf("%s is %s", region, m.State)
-		case m.Displaced || len(orders.Intentions.Homes[region]) > 0:
-			return fmt.Sprintf("%s has %d slots, and waits for the others", region, ownedBy(owners, region))
-		}
-		return ""
-	})
+	return s.awaitPlacement(ctx, wait, progress, func(orders *arbiter.Orders, owners *slot.Map) string { return pendingReturn(region, orders, owners) })
+}
+
+// pendingReturn says what a region's return still lacks, or returns "".
+func pendingReturn(region string, orders *arbiter.Orders, owners *slot.Map) string {
+	switch m := orders.Roster.Regions[region]; {
+	case m.State != survival.Current:
+		return fmt.Sprintf("%s is %s", region, m.State)
+	case m.Displaced && ownedBy(owners, region) < slot.Count, orders.Intentions.AwaitsReturn(region, owners):
+		return fmt.Sprintf("%s has %d slots, and waits for the others", region, ownedBy(owners, region))
+	}
+	return ""
 }
 
 // awaitPlacement waits until pending returns "", and every moved account has arrived.

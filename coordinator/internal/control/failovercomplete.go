@@ -73,10 +73,13 @@ func (state *failoverState) endsProtection(req *FailoverRequest, evidence failov
 func (s Failovers) planComplete(ctx context.Context, a Actor, req *FailoverRequest, state *failoverState) (*FailoverPlan, error) {
 	relaxed, isOut := *req, state.orders.Roster.IsOut(req.From)
 	relaxed.MaySpend = false
-	relaxed.AlthoughItAnswers = req.AlthoughItAnswers || isOut
+	relaxed.AlthoughItAnswers = true
 	state.operation = ""
 	if err := state.guard(&relaxed); err != nil {
 		return nil, err
+	}
+	if answers := state.from.Status != nil || state.from.Rejects; answers && !isOut && !req.AlthoughItAnswers {
+		return nil, fail(RegionAlive, Action{Kind: ShowStatus}, "region %s answers, so nothing was changed; run region drain to empty it without a failed request, or add --although-it-answers to fail it over at once", req.From)
 	}
 	p := &FailoverPlan{Complete: true, Refuses: completeRefusals, owners: state.owners}
 	p.selectSlots(req, state, allSlots, &failover.Loss{Evidence: failover.Epoch, Risk: slot.Risk{Policy: slot.Allow, Complete: true}, OnSwitch: req.OnSwitch})

@@ -44,6 +44,9 @@ func (l *issueList) addDrained(r *Region) {
 		state += ", because its coordinators stop with --drain-on-stop"
 		impact.Effect = "Its slots return automatically after their restart."
 		action = Action{Kind: ShowStatus}
+		if r.Status == nil {
+			action = Action{Kind: CheckRegion, Region: r.Region}
+		}
 	case drain.KeepOut:
 		impact.Effect = "It is kept out, so it is neither promoted nor recovered."
 	}

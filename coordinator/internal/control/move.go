@@ -150,6 +150,9 @@ func (s Moves) StartMove(ctx context.Context, a Actor, req MoveRequest, hash str
 	if err := s.authorizeIn(ctx, a, req.To); err != nil {
 		return nil, err
 	}
+	if err := s.forgetMovedHomes(ctx, &p.Plan); err != nil {
+		return nil, fail(Unavailable, checkArbiter, "could not record the slots' new home; no slot was moved: %w", err)
+	}
 	op := s.operation(a, p.Plan.ID)
 	return op, op.start(ctx, p.Plan, nil)
 }

@@ -265,10 +265,14 @@ func (s deployment) slotsAway(ctx context.Context, region string) (map[string][]
 	if err != nil {
 		return nil, err
 	}
-	away := map[string][]int{}
+	away, members := map[string][]int{}, dep.Members()
 	for n, owner := range owners {
-		wasDrained := slices.Contains(orders.Intentions.Homes[region], n)
-		if owner.Region != region && (wasDrained || displacedFrom(seals[n], owner.Epoch.Region()) == dep.Index(region)) {
+		home := displacedFrom(seals[n], owner.Epoch.Region())
+		// A drain's note overrides that, because the failover may have taken the slot from a region that only stood in.
+		if noted := orders.Intentions.HomeOf(n); slices.Contains(members, noted) {
+			home = dep.Index(noted)
+		}
+		if owner.Region != region && home == dep.Index(region) {
 			away[owner.Region] = append(away[owner.Region], n)
 		}
 	}

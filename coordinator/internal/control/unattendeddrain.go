@@ -98,7 +98,8 @@ func (u Unattended) noteHomes(ctx context.Context, region string) ([]int, error)
 	return slots, nil
 }
 
-// forgetHomes drops the notes on the slots that have returned to a region.
+// forgetHomes drops the notes on the slots that a planned move has returned to a region.
+// A slot that a failover has brought back keeps its note, or else it would be failed back to the region that stood in.
 func (u Unattended) forgetHomes(ctx context.Context, region string) error {
 	owners, err := u.s.owners(ctx)
 	if err != nil {
@@ -106,10 +107,35 @@ func (u Unattended) forgetHomes(ctx context.Context, region string) error {
 	}
 	ctx, cancel := u.s.within(ctx)
 	defer cancel()
+	seals, err := u.s.Arbiter.AllSeals(ctx)
+	if err != nil {
+		return err
+	}
 	return u.s.Arbiter.ChangeIntentions(ctx, func(i *survival.Intentions) {
-		if _, isDrainedAgain := i.Drains[region]; isDrainedAgain || i.Homes[region] == nil {
+		if _, isDrainedAgain := i.Drains[region]; isDrainedAgain {
 			return
 		}
-		i.Homes[region] = slices.DeleteFunc(i.Homes[region], func(n int) bool { return owners[n].Region == region && owners[n].Status == slot.Active })
+		i.ForgetHomes(region, func(n int) bool {
+			isBack := owners[n].Region == region && owners[n].Status == slot.Active
+			return isBack && displacedFrom(seals[n], owners[n].Epoch.Region()) == 0
+		})
+	})
+}
+
+// forgetMovedHomes keeps the coordinators from undoing an operator's move of slots that once returned by a failover.
+func (s Moves) forgetMovedHomes(ctx context.Context, plan *failover.Plan) error {
+	if isAutomatic(plan) {
+		return nil
+	}
+	ctx, cancel := s.within(ctx)
+	defer cancel()
+	orders, err := s.Arbiter.Orders(ctx)
+	if err != nil || len(orders.Intentions.Homes[plan.From]) == 0 {
+		return err
+	}
+	return s.Arbiter.ChangeIntentions(ctx, func(i *survival.Intentions) {
+		if _, isDrained := i.Drains[plan.From]; !isDrained {
+			i.ForgetHomes(plan.From, func(n int) bool { return slices.Contains(plan.Slots, n) })
+		}
 	})
 }

@@ -194,6 +194,8 @@ func adviceFor(i *Issue) string {
 		return "Renew the certificates of the arbiter's members."
 	case kind == CheckArbiter && part.Kind == health.Arbiter:
 		return "Bring a majority of the arbiter's members back."
+	case kind == CheckRegion && i.Planned:
+		return fmt.Sprintf("Start the coordinators of %s again.", i.Action.Region)
 	case kind == CheckRegion && isSilent:
 		return fmt.Sprintf("Bring %s back.", i.Action.Region)
 	case kind == WatchRegion:

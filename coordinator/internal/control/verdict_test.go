@@ -155,7 +155,7 @@ func TestTheVerdictNamesWhoServesAndOneThingToDo(t *testing.T) {
 			s.reports[0].Stopping, s.reports[0].Leaving = true, true
 			s.emptyEast()
 			s.stopEast()
-		}, LevelPlanned, 1, "", []string{"--drain-on-stop", "Nothing."}, nil},
+		}, LevelPlanned, 1, CheckRegion, []string{"--drain-on-stop", "Start the coordinators of east again."}, nil},
 		"a fault beside a drain": {func(s *scene) {
 			s.view.Intentions.Drains = map[string]survival.Drained{"east": {}}
 			s.emptyEast()
