@@ -243,7 +243,8 @@ func (a *account) confirm(ctx context.Context, q *inquiry) error {
 	postsHold := verdict == repeat.Proceed && found.State == pending
 	hasOtherPlan := found.Payload != want.Payload && found.Handler == want.Handler && plans.Has([]byte(want.Payload))
 	// The hold may be that of another attempt under the same gid, which a failover has cut off. Every other region posts the record.
-	isAlteredRepeat := call.Apply && (!found.isFor(want) || found.Payload != want.Payload)
+	hasOtherPayload := found.isFor(want) && found.Payload != want.Payload
+	isAlteredRepeat := call.Apply && !found.isFor(want) || hasOtherPayload && (call.Apply || call.HasReplicas())
 	switch {
 	case verdict == repeat.RestoreEntry, verdict == repeat.RestoreUnproven:
 		return a.restoreEntry(ctx, verdict, found, want)

@@ -179,7 +179,8 @@ func (s *store) CheckRepeatedTry(ctx context.Context, name string, k barrier.Bra
 // The error is no refusal, because a failed region may have committed that other request.
 func (s *store) requireSameHold(stored, want entry) error {
 	isPlanned := plans.Has([]byte(want.Payload))
-	mustBeExact := stored.State == pending && (s.strictTries || isPlanned)
+	movesOtherAmounts := stored.State == pending && stored.Payload != want.Payload && s.isPostedOtherwise(stored, want)
+	mustBeExact := stored.State == pending && (s.strictTries || isPlanned || movesOtherAmounts)
 	isComparable := stored.State == pending || stored.State == posted && !stored.folded && !isPlanned // See requirePostedPlan.
 	if !isComparable || stored.damaged || stored.isFor(want) && (!mustBeExact || stored.Payload == want.Payload) {
 		return nil

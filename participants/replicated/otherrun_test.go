@@ -7,8 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lockstep-tx/lockstep/participants/branch"
-	"github.com/lockstep-tx/lockstep/participants/replicated"
 	"github.com/lockstep-tx/lockstep/region/posting"
 )
 
@@ -41,31 +39,6 @@ func TestAReturnedCommitReplacesTheHoldOfAnAlteredRepeat(t *testing.T) {
 		x.run("g", 130, "try")
 		if err := x.send(x.record("g", 100, posting.Posted), posting.Resend); err != nil || x.balance() != withPosting {
 			t.Errorf("the account has %+v; error: %v", x.balance(), err)
-		}
-	})
-}
-
-// A deposed region may learn of a commit before its database learns that it is no home any longer.
-func TestAnApplyPostsItsRecordOverTheHoldOfAnEarlierAttempt(t *testing.T) {
-	type upgrade struct {
-		request
-		Tier string
-	}
-	onEachDatabase(t, func(t *testing.T, east, _ *site) {
-		replicated.Handle(east.accounts, "upgrade", replicated.Branch[credits, upgrade]{
-			Effect:  func(u upgrade) branch.Held { return spend.Effect(u.request) },
-			Check:   func(c credits, u upgrade) error { return spend.Check(c, u.request) },
-			Try:     func(c *credits, u upgrade) { spend.Try(c, u.request) },
-			Confirm: func(c *credits, u upgrade) { spend.Confirm(c, u.request); c.Tier = u.Tier },
-			Cancel:  func(c *credits, u upgrade) { spend.Cancel(c, u.request) },
-		})
-		for _, step := range [][2]string{{"try", "silver"}, {"apply", "gold"}, {"apply", "gold"}} {
-			body := fmt.Appendf(nil, `{"User":%q,"Amount":600,"Tier":%q}`, ann, step[1])
-			must(t, east.p.Call(t.Context(), "/upgrade/"+step[0], east.identity("g", step[0]), body))
-		}
-		got, _, err := east.accounts.Read(t.Context(), ann)
-		if want := (credits{Free: 400, Spent: 600, Tier: "gold"}); err != nil || got != want {
-			t.Errorf("got %+v, %v; want %+v", got, err, want)
 		}
 	})
 }

@@ -87,15 +87,23 @@ func planConflict(stored entry) error {
 // replaceHold posts the plan in the coordinator's record instead of the hold's, because every other region posts that one.
 // They differ if a client's own try was planned apart from its registration, or if a failed region returns another record.
 //
-// The home first checks another plan or amount as a try would. If the account cannot bear it, the call fails and is repeated.
+// Unless the hold already reserves the same, the home first checks the record as a try would.
+// If the account cannot bear it, the call fails and is repeated.
 func (a *account) replaceHold(ctx context.Context, call *barrier.Call, hold, recorded entry) error {
+	isReserved, err := a.reservesSame(hold, recorded)
+	if err != nil {
+		return err
+	}
+	riskUsed := a.RiskUsed
 	if err := a.transition(hold, pending, voided); err != nil {
 		return err
 	}
-	mustCheck := !call.Apply
-	reservesOtherwise := !hold.isFor(recorded) || plans.Has([]byte(recorded.Payload))
-	if call.Apply && reservesOtherwise { // After a failover, a home gets its confirms as applies.
-		var err error
+	if isReserved { // The debit still counts against the at-risk cap.
+		a.RiskUsed = riskUsed
+		recorded.RiskEpoch = hold.RiskEpoch
+	}
+	mustCheck := !isReserved
+	if mustCheck && call.Apply { // After a failover, a home gets its confirms as applies.
 		if mustCheck, _, err = a.isHome(ctx, call); err != nil {
 			return err
 		}
@@ -114,6 +122,23 @@ func (a *account) replaceHold(ctx context.Context, call *barrier.Call, hold, rec
 	recorded.hold = hold.hold
 	a.putEntry(recorded, posted)
 	return nil
+}
+
+// reservesSame reports whether the account would be as it is now if the recorded payload had been tried instead of the hold's.
+func (a *account) reservesSame(hold, recorded entry) (bool, error) {
+	if !hold.isFor(recorded) || plans.Has([]byte(recorded.Payload)) {
+		return false, nil
+	}
+	h, err := a.store.handler(hold.Handler)
+	if err != nil {
+		return false, err
+	}
+	released, err := h.run(a.values, a.Current, hold.Payload, barrier.OpCancel)
+	if err != nil {
+		return false, err
+	}
+	retried, err := h.run(a.values, released, recorded.Payload, barrier.OpTry)
+	return retried == a.Current, err
 }
 
 func (a *account) checkReplacement(call *barrier.Call, recorded *entry) error {

@@ -25,9 +25,12 @@ type coordinator struct {
 }
 
 // register binds the site's database.
-func (s *site) register(id string) *coordinator {
+func (s *site) register(id string) *coordinator { return s.registerIn("", id) }
+
+// registerIn binds it as a replicated one, unless region is empty.
+func (s *site) registerIn(region, id string) *coordinator {
 	c := &coordinator{s, storecheck.Claim{Position: storecheck.Position{ID: id, Generation: 1}}}
-	c.store(storecheck.Request{Do: storecheck.DoBind, Identity: storecheck.Identity{ID: id, Generation: 1}})
+	c.store(storecheck.Request{Do: storecheck.DoBind, Identity: storecheck.Identity{ID: id, Generation: 1, Region: region}})
 	return c
 }
 
@@ -70,13 +73,17 @@ func (c *coordinator) wantVerdict(cause storecheck.Cause) {
 func (c *coordinator) branch(status int, gid string, amount int64, ops ...string) {
 	c.t.Helper()
 	for _, op := range ops {
-		query := url.Values{"gid": {gid}, "branch_id": {"01"}, "trans_type": {"tcc"}, "op": {op}}
-		header := http.Header{barrier.HeaderSlot: {strconv.Itoa(barrier.SlotOf(gid))}, barrier.HeaderEpoch: {"101"},
-			barrier.HeaderAccountSlot: {strconv.Itoa(annSlot)}, barrier.HeaderAccountEpoch: {"101"}}
-		if w := c.send("/spend/"+op+"?"+query.Encode(), payload(amount), header); w.Code != status {
+		if w := c.callBranch("spend", op, gid, payload(amount)); w.Code != status {
 			c.t.Fatalf("%s of %s: %d %s, want %d", op, gid, w.Code, w.Body, status)
 		}
 	}
+}
+
+func (c *coordinator) callBranch(name, op, gid string, body []byte) *httptest.ResponseRecorder {
+	query := url.Values{"gid": {gid}, "branch_id": {"01"}, "trans_type": {"tcc"}, "op": {op}}
+	header := http.Header{barrier.HeaderSlot: {strconv.Itoa(barrier.SlotOf(gid))}, barrier.HeaderEpoch: {"101"},
+		barrier.HeaderAccountSlot: {strconv.Itoa(annSlot)}, barrier.HeaderAccountEpoch: {"101"}}
+	return c.send("/"+name+"/"+op+"?"+query.Encode(), body, header)
 }
 
 // backUp copies the tables, and returns a function that restores them under the running process.
