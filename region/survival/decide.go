@@ -58,6 +58,8 @@ type View struct {
 	Regions []Health
 	// Moving has the source and the target of the operation in progress.
 	Moving []string
+	// IsOperatorsMove means that no watcher has started that operation.
+	IsOperatorsMove bool
 	// FailbackAfter is how long a region must be healthy before its first failback.
 	FailbackAfter time.Duration
 	// The arbiter keeps decisions for a region that is out until it is OverBudget, or for KeepFor unless that is 0.
@@ -313,7 +315,9 @@ func (v *View) hasSlotsAway(region string) bool {
 func (v *View) failBack(h *Health) Action {
 	m := v.Roster.Regions[h.Name]
 	isRecovering := slices.ContainsFunc(v.Owners[:], func(o slot.Owner) bool { return o.Lost != 0 })
-	isLeftOfDrain := slices.Index(v.Moving, h.Name) == 0 && len(v.Intentions.Homes[h.Name]) > 0
+	// A move to a region that has slots away is that region's failback, which its own action drives.
+	isMovingOut := len(v.Moving) == 2 && v.Moving[0] == h.Name && !v.IsOperatorsMove && !v.hasSlotsAway(v.Moving[1])
+	isLeftOfDrain := isMovingOut && len(v.Intentions.Homes[h.Name]) > 0
 	awaitsOtherMove := len(v.Moving) == 2 && v.Moving[1] != h.Name && !isLeftOfDrain
 	hasSlotsAway := v.hasSlotsAway(h.Name) || isLeftOfDrain
 	switch {

@@ -91,6 +91,8 @@ func TestDecide(t *testing.T) {
 		{"kept out while it joins", changes{drained(Drained{KeepOut: true}), taken, is("west", Member{State: Joining})}, west(Record, Member{})},
 		{"stopping while it joins", changes{func(v *View) { v.Regions[1].Leaving = true }, taken, is("west", Member{State: Joining})}, west(Record, Member{})},
 		{"returned during its drain", changes{moving("east"), func(v *View) { v.Intentions.NoteHome(1, "west") }}, west(FailBack, Member{State: Current})},
+		{"an operator moves other slots", changes{moving("east"), func(v *View) { v.Intentions.NoteHome(1, "west"); v.IsOperatorsMove = true }}, Action{}},
+		{"it gives back what it stood in for", changes{moving("east"), is("east", Member{State: Current, Displaced: true}), func(v *View) { v.Intentions.NoteHome(1, "west") }}, Action{}},
 		{"kept out", changes{drained(Drained{KeepOut: true}), taken, westOut}, Action{}},
 		{"an aborted failback", changes{is("west", Member{State: Current, Displaced: true}),
 			func(v *View) { v.NowMillis, v.Intentions.AbortedMillis = 2000, map[string]int64{"west": 1000} }}, Action{}},

@@ -44,13 +44,13 @@ func (s *Service) Unattended(member string, prepare func(context.Context, surviv
 
 func (u Unattended) progress(line string) { u.log.Info("progress of an automatic step", "text", line) }
 
-// Moving returns survival.View.Moving.
-func (u Unattended) Moving(ctx context.Context) ([]string, error) {
+// Moving returns survival.View.Moving and IsOperatorsMove.
+func (u Unattended) Moving(ctx context.Context) (regions []string, isOperators bool, _ error) {
 	run, err := u.s.current(ctx)
 	if err != nil || run == nil {
-		return nil, err
+		return nil, false, err
 	}
-	return []string{run.Plan.From, run.Plan.To}, nil
+	return []string{run.Plan.From, run.Plan.To}, !isAutomatic(&run.Plan), nil
 }
 
 // Perform does an action's work, and then writes its roster. owners and roster are those from which it was decided.

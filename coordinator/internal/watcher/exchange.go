@@ -17,9 +17,10 @@ const repeatAfter = 500 * time.Millisecond
 
 // exchange is what a round has read.
 type exchange struct {
-	reports []survival.Report
-	orders  arbiter.Orders
-	moving  []string
+	reports         []survival.Report
+	orders          arbiter.Orders
+	moving          []string
+	isOperatorsMove bool
 }
 
 // exchange writes the coordinator's own report, and deletes those of the members that are gone. It is safe to repeat.
@@ -27,7 +28,7 @@ func (w *Watcher) exchange(ctx context.Context, own *survival.Report, gone []str
 	var reads errgroup.Group
 	reads.Go(func() (err error) { got.reports, err = w.Arbiter.Reports(ctx, own, gone...); return err })
 	reads.Go(func() (err error) { got.orders, err = w.Arbiter.Orders(ctx); return err })
-	reads.Go(func() (err error) { got.moving, err = w.Task().Moving(ctx); return err })
+	reads.Go(func() (err error) { got.moving, got.isOperatorsMove, err = w.Task().Moving(ctx); return err })
 	err := reads.Wait()
 	return got, err
 }

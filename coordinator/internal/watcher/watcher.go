@@ -282,6 +282,7 @@ func (w *Watcher) observe(ctx context.Context) (view survival.View, roster arbit
 	}
 	reports, orders := got.reports, got.orders
 	view.Moving = got.moving
+	view.IsOperatorsMove = got.isOperatorsMove
 	deployment := w.Place.Deployment()
 	view.Owners = w.Place.Owners()
 	view.Roster, view.Intentions, roster = orders.Roster, orders.Intentions, orders.RosterRow
