@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 
 	"github.com/lockstep-tx/lockstep/region/slot"
 	"github.com/lockstep-tx/lockstep/region/survival"
@@ -24,16 +25,31 @@ func (s *Service) readEndedChains(ctx context.Context, q *inquiry) error {
 	if err != nil {
 		return fmt.Errorf("find the chains that have ended: %w", err)
 	}
-	q.ended = map[chain]uint64{}
+	q.ended = map[chain]*slot.Seal{}
 	for n, seals := range all {
 		for origin, seal := range owners[n].EndedChains(seals) {
 			if !deployment.WasRemoved(deployment.Name(origin)) {
-				q.ended[chain{origin, n}] = seal.Seq
+				q.ended[chain{origin, n}] = &seal
 			}
 		}
 	}
 	q.endedUnder = owners
 	return nil
+}
+
+// withinSeals returns reported ends without the events that a failover has sealed off.
+//
+// A region that was failed over may publish more events before it notices. No other region applies those, so waiting for them
+// would never end. Their commits are not lost by this, because the region that took the slot has recovered them in its own chain,
+// or lists them as divergences. The slot's owner shows only the latest seal, which after a second failover is another region's.
+func (q *inquiry) withinSeals(reported map[chain]uint64) map[chain]uint64 {
+	ends := maps.Clone(reported)
+	for at, end := range reported {
+		if seal := q.ended[at]; seal != nil && seal.Forced {
+			ends[at] = min(end, seal.Seq)
+		}
+	}
+	return ends
 }
 
 // oweEndedChains notes their unapplied effects. Only a failover that must lose nothing waits for events that the journal lacks.
@@ -42,9 +58,13 @@ func (s *Service) oweEndedChains(ctx context.Context, owners *slot.Map, q *inqui
 	if survival.EpochSum(owners) != survival.EpochSum(q.endedUnder) {
 		return errors.New("slots have moved since their seals were read")
 	}
+	ends := map[chain]uint64{}
+	for at, seal := range q.ended {
+		ends[at] = seal.Seq
+	}
 	s.posts.mu.Lock()
 	defer s.posts.mu.Unlock()
-	err := s.oweBacklog(ctx, owners, q.ended, "an earlier owner's seal is")
+	err := s.oweBacklog(ctx, owners, ends, "an earlier owner's seal is")
 	if _, lacksEvents := errors.AsType[notReceived](err); !lacksEvents {
 		return err
 	}

@@ -62,7 +62,7 @@ func (s *Service) recreateHolds(ctx context.Context, owners *slot.Map, lost int)
 	defer q.mu.Unlock()
 	// Effects come first, because a hold may depend on a credit.
 	owners = s.Place.Owners()
-	missing := errors.Join(q.incomplete(owners), s.readThirdRegions(ctx, owners, q), s.oweEndedChains(ctx, owners, q), s.postBacklog(ctx, owners, q.otherEnds))
+	missing := errors.Join(q.incomplete(owners), s.readThirdRegions(ctx, owners, q), s.oweEndedChains(ctx, owners, q), s.postBacklog(ctx, owners, q.withinSeals(q.otherEnds)))
 	if err := s.unlessWaived(ctx, q, missing); err != nil {
 		return err
 	}
@@ -74,7 +74,7 @@ func (s *Service) recreateHolds(ctx context.Context, owners *slot.Map, lost int)
 		s.posts.add(q.confirming)
 		s.posts.mu.Unlock()
 		q.confirming = nil
-		if err := s.unlessWaived(ctx, q, s.postBacklog(ctx, owners, q.ownEnds)); err != nil {
+		if err := s.unlessWaived(ctx, q, s.postBacklog(ctx, owners, q.withinSeals(q.ownEnds))); err != nil {
 			return err
 		}
 	}

@@ -30,7 +30,7 @@ type inquiry struct {
 	lost  int
 	slots map[int]slot.Epoch
 	// ended is the result of readEndedChains for the owners in endedUnder. holds.mu guards both.
-	ended      map[chain]uint64
+	ended      map[chain]*slot.Seal
 	endedUnder *slot.Map
 
 	mu      sync.Mutex
