@@ -85,12 +85,21 @@ func (b *Baseline) sumsOf(at messages.Place) StoredSums {
 	return b.Sums[at.Key()]
 }
 
-// newerBaseline returns nil if both are.
-func newerBaseline(a, b *Baseline) *Baseline {
-	if a == nil || b != nil && b.At > a.At {
+// withNewerBaseline returns the checkpoint whose Baseline was stored last.
+func withNewerBaseline(a, b *Checkpoint) *Checkpoint {
+	if a.Baseline == nil || b.Baseline != nil && b.Baseline.At > a.Baseline.At {
 		return b
 	}
 	return a
+}
+
+// uncomparedChanges returns the newest dueMax spans of Changed that a window or a repeated comparison has yet to cover.
+func (c *Checkpoint) uncomparedChanges() []messages.Span {
+	left := slices.DeleteFunc(messages.Joined(slices.Clone(c.Changed), 0), func(s messages.Span) bool {
+		isDue := slices.ContainsFunc(c.Again, func(d Due) bool { return d.From < s.To && s.From < d.To })
+		return s.To <= c.To && !isDue
+	})
+	return left[max(0, len(left)-dueMax):]
 }
 
 // noteSlow remembers the lives of slow transactions while their postings are rechecked. It ignores empty spans.

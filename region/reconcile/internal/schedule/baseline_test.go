@@ -96,6 +96,45 @@ func TestANewScannerComparesWhatWasAlteredBeforeItStarted(t *testing.T) {
 	}
 }
 
+// A failover cancels the scan between noticing a changed sum and comparing its transactions, and later restarts the survivors' scan too.
+func TestTheSurvivorsCompareAChangeThatAnInterruptedScanHadNoticed(t *testing.T) {
+	p := drifttest.NewPair(t, 0, 0)
+	posted := time.Now().Add(-time.Minute)
+	sums := map[int64]int64{posted.Unix(): 7}
+	first, _, _ := newWatch(p, 10*time.Second)
+	withLedger(first, summing(t, sums))
+	first.Name, first.Interval, first.Memory = "server", time.Second, &Memory{}
+	if err := first.load(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	first.next(t.Context())
+	clear(sums)
+	first.recheck(t.Context())
+
+	startSurvivors := func() *Scheduler {
+		time.Sleep(2 * time.Millisecond) // Baselines are ordered by the millisecond.
+		w := &Scheduler{Scanner: first.Scanner, Arbiter: first.Arbiter, Share: 1, Window: time.Minute, From: first.From, Interval: time.Millisecond,
+			Memory: first.Memory, Survivors: true, Name: "survivors", Interrupted: "server"}
+		if err := w.load(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		w.next(t.Context())
+		return w
+	}
+	for _, start := range []string{"first", "second"} {
+		if w := startSurvivors(); !w.isDue(posted) {
+			t.Fatalf("after the %s start, the posting of %d is not due: %+v", start, posted.UnixMilli(), w.at.Again)
+		}
+	}
+	w := startSurvivors()
+	for range 20 {
+		w.behind(t.Context())
+	}
+	if w = startSurvivors(); w.isDue(posted) {
+		t.Errorf("the posting is due again after its comparison: %+v", w.at.Again)
+	}
+}
+
 func TestAnAlteredPostingOfASlowTransactionIsComparedAgain(t *testing.T) {
 	p := drifttest.NewPair(t, 0, 0)
 	begun := time.Now().Add(-50 * time.Second)

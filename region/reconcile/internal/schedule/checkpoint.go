@@ -33,6 +33,9 @@ type Checkpoint struct {
 	Sweeps map[string]Sweep `json:"sweeps,omitempty"`
 	// Baseline is nil unless the watch has a Memory.
 	Baseline *Baseline `json:"baseline,omitempty"`
+	// Changed covers the transactions whose postings changed after they were verified, until they are compared again.
+	// Baseline no longer shows those changes, so a watch that takes it over must take these too.
+	Changed []messages.Span `json:"changed,omitempty"`
 	// Books is since when the whole books of every participant were checked, unix ms.
 	Books int64 `json:"books,omitempty"`
 	// Passes has the progress over replicated accounts, by participant.
@@ -135,7 +138,8 @@ func (w *Scheduler) load(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		at = Checkpoint{Baseline: newerBaseline(at.Baseline, interrupted.Baseline), rev: at.rev}
+		latest := withNewerBaseline(&at, &interrupted)
+		at = Checkpoint{Baseline: latest.Baseline, Changed: latest.Changed, rev: at.rev}
 		clear(h.by)
 	}
 	if at.isInFuture(time.Now()) {
@@ -151,6 +155,11 @@ func (w *Scheduler) load(ctx context.Context) error {
 		h.by = maps.Clone(m.heads)
 	}
 	w.at, w.heads = at, h
+	if w.Survivors {
+		for _, span := range w.withinVerified(at.Changed) {
+			w.at.due(Due{Span: span, Next: 1})
+		}
+	}
 	return nil
 }
 
@@ -161,6 +170,7 @@ func (w *Scheduler) put(ctx context.Context, next Checkpoint) error {
 	if time.Since(w.heads.saved) < headsEvery && w.heads.saved.UnixMilli() > w.kept+2*headsEvery.Milliseconds() {
 		with = nil
 	}
+	next.Changed = next.uncomparedChanges()
 	rev, err := put(ctx, w.Arbiter, w.Name, &next, with, w.heads.rev)
 	if err != nil {
 		return err

@@ -178,6 +178,7 @@ func (w *Scheduler) recheckJournals(ctx context.Context, rep *compare.Report, su
 func (w *Scheduler) noteChanges(ctx context.Context, rep *compare.Report, p *postingSums, now map[int64]int64) []messages.Span {
 	likely, possible := p.changed(now, w.Memory.slow)
 	next := w.at
+	next.Changed = slices.Concat(next.Changed, possible)
 	for _, span := range w.withinVerified(possible) {
 		next.due(Due{Span: span, Next: 1})
 	}
