@@ -60,8 +60,7 @@ func (v *View) judge(self, other *Health) Choice {
 	}
 	if other.Worse[self.Name] >= MoveCost {
 		passesProbes := other.Failing == 0
-		// The fault may follow the traffic, as a hot account does. It then came from this region, and would come back with the slots.
-		if passesProbes && !v.ownsSlots(self.Name) && self.Healthy <= rejoinWait(v.Roster.Regions[self.Name]) {
+		if passesProbes && v.mayInheritFault(self, other) {
 			return Choice{}
 		}
 		return Choice{Why: other.worstPart(), WasRunning: true, PassesProbes: passesProbes}
@@ -73,6 +72,20 @@ func (v *View) judge(self, other *Health) Choice {
 		return Choice{Why: fmt.Sprintf("its link to %s is down or slow", self.Name), WasRunning: true, PassesProbes: passesProbes}
 	}
 	return Choice{}
+}
+
+// sharingTime is how long a region waits for its rejoin and failback to relieve a survivor, before it replaces the survivor after all.
+const sharingTime = 2 * time.Minute
+
+// mayInheritFault reports whether the other region's fault may follow the traffic, as a hot account or a lack of capacity does.
+// The watcher's region would then look healthy only because it is idle, and the fault would come back with the slots.
+func (v *View) mayInheritFault(self, other *Health) bool {
+	m := v.Roster.Regions[self.Name]
+	// Both regions have now served the same traffic badly, so only sharing it can help.
+	if hasMovedWithSlots := m.PassedProbes && m.Displaced && other.servedWell < provenAfter; hasMovedWithSlots {
+		return self.Healthy <= rejoinWait(m)+sharingTime
+	}
+	return !v.ownsSlots(self.Name) && self.Healthy <= rejoinWait(m)
 }
 
 // absence says why a region serves nobody, or returns "". Nothing is gained by waiting for a drained one.

@@ -87,6 +87,59 @@ func TestChoose(t *testing.T) {
 	}
 }
 
+// East was put out although it passed its probes, has rejoined, and is idle. West has all of the traffic.
+func TestAFaultThatFollowsTheTrafficIsSharedBeforeTheSurvivorIsReplaced(t *testing.T) {
+	for name, c := range map[string]struct {
+		passedProbes, hasFirstBatch bool
+		lateFrom, replacedAt        int
+	}{
+		"late since the failover":         {passedProbes: true, replacedAt: 141},
+		"late during the failback":        {passedProbes: true, hasFirstBatch: true, replacedAt: 141},
+		"late after it had served well":   {passedProbes: true, lateFrom: 30, replacedAt: 35},
+		"east's fault had failed a probe": {replacedAt: 21},
+	} {
+		t.Run(name, func(t *testing.T) {
+			v := healthyView()
+			v.FailbackAfter = time.Hour
+			v.Roster = *v.Roster.with("east", Member{State: Current, Displaced: true, Failovers: 2, Relapses: 1, PassedProbes: c.passedProbes})
+			for i := range v.Owners {
+				v.Owners[i].Region = "west"
+			}
+			if c.hasFirstBatch {
+				v.Owners[0].Region = "east"
+			}
+			var detectors [2]Detector
+			replacedAt, sharedAt := 0, 0
+			for second := 0; second < 600 && replacedAt == 0; second++ {
+				served := calls("west", "ledger", 100, 0)
+				if second >= c.lateFrom {
+					served = calls("west", "ledger", 0, 100)
+				}
+				reports := []Report{
+					{Region: "east", Member: "east", Beat: uint64(second), Peak: 100, Parts: []Part{{Kind: Participant, Region: "east", Name: "ledger", Calls: Calls{Timely: 5}}}},
+					{Region: "west", Member: "west", Beat: uint64(second), Parts: []Part{served}},
+				}
+				for i, name := range names[:2] {
+					v.Self = name
+					v.Regions = detectors[i].Read(Reading{Self: name, Regions: names[:2], Reports: reports, Elapsed: time.Second, Roster: v.Roster})
+					if name == "east" && len(Choose(*v)) > 0 {
+						replacedAt = second + 1
+					}
+					if name == "west" && sharedAt == 0 && v.failBack(v.region("east")).Kind == FailBack {
+						sharedAt = second + 1
+					}
+				}
+			}
+			if replacedAt != c.replacedAt {
+				t.Errorf("west is replaced after %d s, want %d s", replacedAt, c.replacedAt)
+			}
+			if followsTraffic := c.passedProbes && c.lateFrom == 0; followsTraffic && sharedAt != 21 {
+				t.Errorf("the failback begins after %d s, want 21 s", sharedAt)
+			}
+		})
+	}
+}
+
 func TestARegionVanishesOnlyIfItsPingsAndReportsStopTogether(t *testing.T) {
 	for name, c := range map[string]struct {
 		answers func(tick int) bool

@@ -197,6 +197,9 @@ func (v *View) depose(c Choice) Action {
 	roster := v.Roster.PutOut(c.Region, c.Why, isFailover, v.NowMillis)
 	m := roster.Regions[c.Region]
 	m.Relapses = c.relapses(v.Roster.Regions[c.Region])
+	if isFailover {
+		m.PassedProbes = c.PassesProbes
+	}
 	if isFailover && v.region(c.Region).Leaving { // A planned stop does not lengthen the wait before a failback.
 		m.Failovers--
 	}

@@ -35,6 +35,8 @@ const (
 	// A region has vanished only if it has missed two reports, and the observer's own have succeeded for the time of one.
 	vanishedReports = 2 * time.Second
 	ownReports      = time.Second
+	// provenAfter is how long a survivor must serve well to show that it can carry the traffic that it has taken over.
+	provenAfter = 2 * Window
 )
 
 // Reading is one round of a watcher.
@@ -163,6 +165,9 @@ func (d *Detector) compare(h *Health, all []Health, traffic traffic, r Reading, 
 	last := d.regions[h.Name]
 	h.CutOff, h.Worse, h.LinkLoss = map[string]time.Duration{}, map[string]time.Duration{}, map[string]time.Duration{}
 	h.isOverloaded = traffic.isStrained(h.Name)
+	if isSurvivor := r.Roster.Regions[r.Self].Displaced && !r.Roster.IsOut(h.Name); isSurvivor {
+		h.servedWell = lasting(last.servedWell >= provenAfter || traffic.servesWell[h.Name], last.servedWell, elapsed)
+	}
 	isHealthy := len(h.Reports) > 0 && h.Failing == 0
 	for i := range all {
 		other := &all[i]

@@ -38,6 +38,8 @@ type Health struct {
 	hasRecentStop bool
 	// hasLackedService means that a server has been down for a while since the region was put out.
 	hasLackedService bool
+	// servedWell is how long it has served its calls in time while the observer's slots were away. It no longer falls once it is provenAfter.
+	servedWell time.Duration
 	// isOverloaded means that many of its calls are late, and that its demand explains it.
 	isOverloaded bool
 }

@@ -121,6 +121,10 @@ func (v *View) hasWaitedForFailback(h *Health) bool {
 	if isNeeded := v.region(v.Self).isOverloaded && m.Failovers <= 1 && m.Relapses == 0; !m.Displaced || isNeeded {
 		return h.Healthy > longestGap
 	}
+	// The survivor serves as badly as this region did, so it would be replaced if it did not share the traffic.
+	if needsRelief := m.PassedProbes && v.region(v.Self).Worse[h.Name] >= MoveCost; needsRelief {
+		return h.Healthy > rejoinWait(m)
+	}
 	if m.Relapses > 0 { // It should have been current for the whole wait.
 		wait += rejoinWait(m)
 	}

@@ -41,11 +41,13 @@ type traffic struct {
 	busiest int
 	// overloaded has the regions whose lateness is excused, because a move would only carry it to another.
 	overloaded map[string]bool
+	// servesWell has the regions whose participants receive real calls, and answer them in time.
+	servesWell map[string]bool
 	peak       int
 }
 
 func measure(regions []Health, peak int) traffic {
-	t := traffic{calls: map[route]Calls{}, usage: map[string]int{}, overloaded: map[string]bool{}, peak: peak}
+	t := traffic{calls: map[route]Calls{}, usage: map[string]int{}, overloaded: map[string]bool{}, servesWell: map[string]bool{}, peak: peak}
 	received := map[string]Calls{}
 	for _, h := range regions {
 		for _, r := range h.Reports {
@@ -65,8 +67,9 @@ func measure(regions []Health, peak int) traffic {
 			}
 		}
 	}
-	for _, c := range received {
+	for region, c := range received {
 		if badShare(c, false) == 0 {
+			t.servesWell[region] = c.Served > 0
 			t.peak = max(t.peak, min(c.Demand, c.Served))
 		}
 	}

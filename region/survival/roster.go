@@ -66,6 +66,8 @@ type Member struct {
 	// Relapses is at least 1 once it was put out for serving badly, and rises if that recurs before it is stable.
 	// It lengthens the wait before a rejoin.
 	Relapses int `json:"relapses,omitempty"`
+	// PassedProbes means that it was last put out for a fault that only real calls had shown.
+	PassedProbes bool `json:"passed_probes,omitempty"`
 	// Covered means that it is not Current, and that the arbiter has every decision and account definition that it lacks.
 	// Only a Current region becomes Covered. That lasts through its recovery, and ends before a step replaces any of its data.
 	Covered bool `json:"covered,omitempty"`

@@ -74,7 +74,7 @@ func TestDecide(t *testing.T) {
 		{"failing", changes{failing}, deposeRunning},
 		{"failing briefly", changes{failing, worse(MoveCost - 1)}, Action{}},
 		{"it has failed, and works now", changes{failing, func(v *View) { v.Regions[1].Healthy = time.Second }}, Action{}},
-		{"slow, with passing probes", changes{worse(MoveCost)}, west(Record, Member{Displaced: true, Failovers: 1, Relapses: 1, Covered: true})},
+		{"slow, with passing probes", changes{worse(MoveCost)}, west(Record, Member{Displaced: true, Failovers: 1, Relapses: 1, PassedProbes: true, Covered: true})},
 		{"it waits after a relapse", changes{is("west", Member{Covered: true, Relapses: 3}), taken}, Action{}},
 		{"it is recovered near the end of its wait", changes{is("west", Member{Relapses: 1}), taken, func(v *View) { v.Regions[1].Healthy = 5 * time.Second }},
 			Action{Kind: Recover, Region: "west"}},
