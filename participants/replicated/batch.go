@@ -194,7 +194,7 @@ func (b *batch) run(ctx context.Context, t *task) error {
 		return fmt.Errorf("%w: branch %s of %s is already posted", barrier.ErrContradiction, e.Branch, e.Gid)
 	case call.Op == barrier.OpCancel, !t.isAnswered(hasOutcome):
 	case call.Op == barrier.OpTry && !call.Apply:
-		return b.store.requireSameHold(b.entries[e.key()], e)
+		return b.requireCoveringHold(b.entries[e.key()], e)
 	default:
 		return nil
 	}

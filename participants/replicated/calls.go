@@ -48,7 +48,7 @@ func (a *account) repeatTry(ctx context.Context, call *barrier.Call, stored, e e
 	if stored.folded && !call.Apply {
 		return a.repeatFolded(ctx, e)
 	}
-	if err := a.store.requireSameHold(stored, e); err != nil && !call.Apply {
+	if err := a.requireCoveringHold(stored, e); err != nil && !call.Apply {
 		return err
 	}
 	return a.requirePostedPlan(ctx, call, stored, e)

@@ -2,6 +2,7 @@ package replicated
 
 import (
 	"context"
+	"database/sql"
 	"errors"
 	"fmt"
 	"maps"
@@ -172,7 +173,67 @@ func (s *store) CheckRepeatedTry(ctx context.Context, name string, k barrier.Bra
 	if err != nil {
 		return err
 	}
-	return s.requireSameHold(found.stored, want)
+	if err := s.requireSameHold(found.stored, want); err != nil || !found.stored.holdsOtherPayload(want) {
+		return err
+	}
+	return s.inSnapshot(ctx, func(tx *sql.Tx) error { // The hold is read again, because it must match the account's state.
+		hold, err := s.entry(ctx, tx, k, "")
+		if err != nil {
+			return err
+		}
+		records, err := s.readRecords(ctx, tx, []string{want.Account}, "")
+		if err != nil {
+			return err
+		}
+		if err := s.resolve(ctx, tx, records); err != nil {
+			return err
+		}
+		stored := records[want.Account]
+		if stored.err != nil {
+			return stored.err
+		}
+		if !hold.holdsOtherPayload(want) {
+			return fmt.Errorf("%w: branch %s of %s has just ended; repeat the call", barrier.ErrOngoing, k.Branch, k.Gid)
+		}
+		return s.detached(tx, want.Account, stored.record).requireCovered(hold, want)
+	})
+}
+
+// holdsOtherPayload reports whether e is a hold for want's effect, with another payload.
+func (e entry) holdsOtherPayload(want entry) bool {
+	return e.State == pending && !e.damaged && e.isFor(want) && e.Payload != want.Payload
+}
+
+// requireCoveringHold fails a repeated try unless its confirm could be posted on the stored hold.
+func (b *batch) requireCoveringHold(stored, want entry) error {
+	if err := b.store.requireSameHold(stored, want); err != nil || !stored.holdsOtherPayload(want) {
+		return err
+	}
+	if err := b.failures[want.Account]; err != nil {
+		return err
+	}
+	return b.accounts[want.Account].requireCovered(stored, want)
+}
+
+// requireCovered checks a try whose payload would replace its hold's at the confirm, when it is too late to refuse it.
+func (a *account) requireCovered(hold, want entry) (err error) {
+	defer func() { // CheckRepeatedTry runs outside the executor, where a panic would end the process.
+		if cause := recover(); cause != nil {
+			err = fmt.Errorf("branch %q: panic: %v", hold.Handler, cause)
+		}
+	}()
+	h, err := a.store.handler(hold.Handler)
+	if err != nil {
+		return err
+	}
+	released, isReserved, err := a.reservesSame(hold, want)
+	if err != nil {
+		return err
+	}
+	if !isReserved || h.check(released, want.Payload) != nil {
+		return errTriedOtherwise(hold)
+	}
+	return nil
 }
 
 // requireSameHold fails a try whose branch is held or posted for another request. Its success would lead to a commit that cannot be confirmed.
@@ -185,7 +246,11 @@ func (s *store) requireSameHold(stored, want entry) error {
 	if !isComparable || stored.damaged || stored.isFor(want) && (!mustBeExact || stored.Payload == want.Payload) {
 		return nil
 	}
-	return fmt.Errorf("%w: branch %s of %s: %s", barrier.ErrInvalid, want.Branch, want.Gid, triedOtherwise(stored))
+	return errTriedOtherwise(stored)
+}
+
+func errTriedOtherwise(stored entry) error {
+	return fmt.Errorf("%w: branch %s of %s: %s", barrier.ErrInvalid, stored.Branch, stored.Gid, triedOtherwise(stored))
 }
 
 // requireUncommitted refuses a client's new hold for a transaction that has posted a branch here. No confirm would ever follow,

@@ -90,7 +90,7 @@ func planConflict(stored entry) error {
 // Unless the hold already reserves the same, the home first checks the record as a try would.
 // If the account cannot bear it, the call fails and is repeated.
 func (a *account) replaceHold(ctx context.Context, call *barrier.Call, hold, recorded entry) error {
-	isReserved, err := a.reservesSame(hold, recorded)
+	_, isReserved, err := a.reservesSame(hold, recorded)
 	if err != nil {
 		return err
 	}
@@ -125,20 +125,20 @@ func (a *account) replaceHold(ctx context.Context, call *barrier.Call, hold, rec
 }
 
 // reservesSame reports whether the account would be as it is now if the recorded payload had been tried instead of the hold's.
-func (a *account) reservesSame(hold, recorded entry) (bool, error) {
+// If so, released is its state without the hold.
+func (a *account) reservesSame(hold, recorded entry) (released string, isSame bool, _ error) {
 	if !hold.isFor(recorded) || plans.Has([]byte(recorded.Payload)) {
-		return false, nil
+		return "", false, nil
 	}
 	h, err := a.store.handler(hold.Handler)
 	if err != nil {
-		return false, err
+		return "", false, err
 	}
-	released, err := h.run(a.values, a.Current, hold.Payload, barrier.OpCancel)
-	if err != nil {
-		return false, err
+	if released, err = h.run(a.values, a.Current, hold.Payload, barrier.OpCancel); err != nil {
+		return "", false, err
 	}
 	retried, err := h.run(a.values, released, recorded.Payload, barrier.OpTry)
-	return retried == a.Current, err
+	return released, retried == a.Current, err
 }
 
 func (a *account) checkReplacement(call *barrier.Call, recorded *entry) error {

@@ -25,11 +25,23 @@ func (u upgrade) withFee() request {
 	return u.request
 }
 
+const closedTier, buggyTier = "platinum", "lead"
+
+func checkUpgrade(c credits, u upgrade) error {
+	switch u.Tier {
+	case closedTier:
+		return errors.New("this tier is closed")
+	case buggyTier:
+		panic("a bug in Check")
+	}
+	return spend.Check(c, u.withFee())
+}
+
 // serveUpgrades returns the function that calls the branch under one gid.
 func serveUpgrades(s *site, amount int64) func(op, tier string, fee int64) error {
 	replicated.Handle(s.accounts, "upgrade", replicated.Branch[credits, upgrade]{
 		Effect:  func(u upgrade) branch.Held { return spend.Effect(u.request) },
-		Check:   func(c credits, u upgrade) error { return spend.Check(c, u.withFee()) },
+		Check:   checkUpgrade,
 		Try:     func(c *credits, u upgrade) { spend.Try(c, u.withFee()) },
 		Confirm: func(c *credits, u upgrade) { spend.Confirm(c, u.withFee()); c.Tier = u.Tier },
 		Cancel:  func(c *credits, u upgrade) { spend.Cancel(c, u.withFee()) },
@@ -112,5 +124,44 @@ func TestAReplacedHoldStillCountsAgainstTheCap(t *testing.T) {
 		if err := west.call("more", 80, "try"); !errors.Is(err, barrier.ErrRefused) {
 			t.Errorf("a second debit of 80 under a cap of 100 returned %v", err)
 		}
+	})
+}
+
+// An acknowledged try lets its transaction commit. The confirm could then never be posted, or would post a payload that Check refuses.
+func TestARepeatedTryMustBeCoveredByItsHold(t *testing.T) {
+	for name, repeat := range map[string]struct {
+		tier    string
+		fee     int64
+		wantErr error
+	}{
+		"the same reservation":   {"gold", 0, nil},
+		"another reservation":    {"gold", 100, barrier.ErrInvalid},
+		"one that Check refuses": {closedTier, 0, barrier.ErrInvalid},
+	} {
+		for _, hasBarrierRow := range []bool{true, false} {
+			t.Run(fmt.Sprint(name, ", barrier row ", hasBarrierRow), func(t *testing.T) {
+				onEachDatabase(t, func(t *testing.T, east, _ *site) {
+					call := serveUpgrades(east, 600)
+					must(t, call("try", "silver", 0))
+					if !hasBarrierRow {
+						east.exec("DELETE FROM " + east.p.Barrier().Table())
+					}
+					if err := call("try", repeat.tier, repeat.fee); !errors.Is(err, repeat.wantErr) || errors.Is(err, barrier.ErrRefused) {
+						t.Errorf("got %v, want %v", err, repeat.wantErr)
+					}
+				})
+			})
+		}
+	}
+}
+
+func TestAPanicInARepeatedTryFailsOnlyThatCall(t *testing.T) {
+	onEachDatabase(t, func(t *testing.T, east, _ *site) {
+		call := serveUpgrades(east, 600)
+		must(t, call("try", "silver", 0))
+		if call("try", buggyTier, 0) == nil {
+			t.Error("the try was acknowledged")
+		}
+		must(t, call("confirm", "silver", 0))
 	})
 }
