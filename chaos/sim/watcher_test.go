@@ -96,6 +96,9 @@ func (c *watcher) observe() {
 	v.JustChanged = time.Duration(now-c.changedAt)*ms < survival.Precedence
 	if d.run != nil {
 		v.Moving = []string{d.run.Plan.From, d.run.Plan.To}
+		if d.run.Plan.Kind != failover.Forced { // It has one batch.
+			v.MoveIdle = time.Duration(now-d.run.BegunMillis) * ms
+		}
 	}
 	if !slices.ContainsFunc(v.Regions, func(h survival.Health) bool { return h.Name == c.recovered && h.Healthy > 0 && d.roster.IsOut(h.Name) }) {
 		c.recovered = ""
@@ -160,6 +163,11 @@ func (c *watcher) advance() bool {
 		return c.failBack(d.named(c.action.Region))
 	case survival.Drain:
 		return c.drain(d.named(c.action.Region))
+	case survival.CompleteMove:
+		if d.run != nil && d.run.Plan.Kind != failover.Forced {
+			d.conduct()
+			return false
+		}
 	case survival.Wait, survival.Record, survival.Enter:
 	}
 	return true

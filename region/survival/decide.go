@@ -33,10 +33,12 @@ const (
 	Recover Kind = "recover"
 	// Admit waits until the region has reached the others' heads, and has every account definition.
 	Admit Kind = "admit"
-	// FailBack moves the region's slots back to it. It first completes a move away from it that a drain has left.
+	// FailBack moves the region's slots back to it.
 	FailBack Kind = "fail back"
 	// Drain notes the region's slots in Intentions.Homes, and hands them to the watcher's. It aborts a move to the region.
 	Drain Kind = "drain"
+	// CompleteMove drives the planned move from the region to its end.
+	CompleteMove Kind = "complete the move from"
 )
 
 // Action is one step of a watcher.
@@ -58,8 +60,8 @@ type View struct {
 	Regions []Health
 	// Moving has the source and the target of the operation in progress.
 	Moving []string
-	// IsOperatorsMove means that no watcher has started that operation.
-	IsOperatorsMove bool
+	// MoveIdle is how long that operation has completed no batch. It is 0 unless a watcher has started it, and while an operator has paused it.
+	MoveIdle time.Duration
 	// FailbackAfter is how long a region must be healthy before its first failback.
 	FailbackAfter time.Duration
 	// The arbiter keeps decisions for a region that is out until it is OverBudget, or for KeepFor unless that is 0.
@@ -103,7 +105,7 @@ func Decide(v View) Action {
 	if choices := Choose(v); len(choices) > 0 {
 		return v.depose(choices[0])
 	}
-	for _, step := range []func(*Health) Action{v.continueTaking, v.takeSlots, v.finishTaking, v.takeStranded, v.trim, v.rejoin, v.drain, v.failBack, v.rebuild} {
+	for _, step := range []func(*Health) Action{v.continueTaking, v.takeSlots, v.finishTaking, v.takeStranded, v.trim, v.rejoin, v.drain, v.failBack, v.completeMove, v.rebuild} {
 		for i := range v.Regions {
 			if action := step(&v.Regions[i]); action.Kind != Wait {
 				return action
@@ -318,11 +320,8 @@ func (v *View) hasSlotsAway(region string) bool {
 func (v *View) failBack(h *Health) Action {
 	m := v.Roster.Regions[h.Name]
 	isRecovering := slices.ContainsFunc(v.Owners[:], func(o slot.Owner) bool { return o.Lost != 0 })
-	// A move to a region that has slots away is that region's failback, which its own action drives.
-	isMovingOut := len(v.Moving) == 2 && v.Moving[0] == h.Name && !v.IsOperatorsMove && !v.hasSlotsAway(v.Moving[1])
-	isLeftOfDrain := isMovingOut && len(v.Intentions.Homes[h.Name]) > 0
-	awaitsOtherMove := len(v.Moving) == 2 && v.Moving[1] != h.Name && !isLeftOfDrain
-	hasSlotsAway := v.hasSlotsAway(h.Name) || isLeftOfDrain
+	awaitsOtherMove := len(v.Moving) == 2 && v.Moving[1] != h.Name
+	hasSlotsAway := v.hasSlotsAway(h.Name)
 	switch {
 	// Another region decides, because a region's own watcher sees neither its links nor whether others serve better.
 	case v.heirOf(h.Name) != v.Self || m.State != Current || isRecovering || awaitsOtherMove || v.isDrained(h.Name) || v.Intentions.AutomationOff:
@@ -335,6 +334,19 @@ func (v *View) failBack(h *Health) Action {
 		return Action{Kind: Record, Region: h.Name, Why: "it is stable again", Then: v.Roster.with(h.Name, m)}
 	}
 	return Action{}
+}
+
+// abandonedAfter is longer than a batch may take.
+const abandonedAfter = 15 * time.Second
+
+// completeMove has the target finish a move that nobody seems to drive, as after a restart of its driver or the end of its drain.
+// Recoveries and failbacks wait for it. It is safe if the first driver continues too.
+func (v *View) completeMove(h *Health) Action {
+	isAbandoned := v.MoveIdle >= abandonedAfter && slices.Equal(v.Moving, []string{h.Name, v.Self})
+	if !isAbandoned || !v.isCurrent(h.Name) || v.region(v.Self).Healthy == 0 {
+		return Action{}
+	}
+	return Action{Kind: CompleteMove, Region: h.Name, Why: "nobody drives that move"}
 }
 
 // FailbackWait returns how long a region must be healthy before it gets its slots back.

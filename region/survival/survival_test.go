@@ -49,6 +49,7 @@ func TestDecide(t *testing.T) {
 	stalled := func(v *View) { v.Regions[0].Reports[0].Stalled = []string{"west"} }
 	overBudget := func(v *View) { v.OverBudget = true }
 	taken := func(v *View) { v.Owners[1].Region = "east" }
+	abandoned := func(v *View) { v.MoveIdle = abandonedAfter }
 	moving := func(to string) func(*View) { return func(v *View) { v.Moving = []string{"west", to} } }
 	off := func(v *View) { v.Roster = Roster{} }
 	noFlag := func(v *View) {
@@ -90,9 +91,18 @@ func TestDecide(t *testing.T) {
 		{"drained and empty", changes{drained(Drained{}), taken, is("west", Member{State: Current, Displaced: true})}, Action{}},
 		{"kept out while it joins", changes{drained(Drained{KeepOut: true}), taken, is("west", Member{State: Joining})}, west(Record, Member{})},
 		{"stopping while it joins", changes{func(v *View) { v.Regions[1].Leaving = true }, taken, is("west", Member{State: Joining})}, west(Record, Member{})},
-		{"returned during its drain", changes{moving("east"), func(v *View) { v.Intentions.NoteHome(1, "west") }}, west(FailBack, Member{State: Current})},
-		{"an operator moves other slots", changes{moving("east"), func(v *View) { v.Intentions.NoteHome(1, "west"); v.IsOperatorsMove = true }}, Action{}},
-		{"it gives back what it stood in for", changes{moving("east"), is("east", Member{State: Current, Displaced: true}), func(v *View) { v.Intentions.NoteHome(1, "west") }}, Action{}},
+		{"returned during its drain", changes{moving("east"), func(v *View) { v.Intentions.NoteHome(1, "west") }}, Action{}},
+		{"nobody drives that move", changes{moving("east"), abandoned}, Action{Kind: CompleteMove, Region: "west"}},
+		{"also while a third region awaits its recovery", changes{moving("east"), abandoned, is("north", Member{Displaced: true, Covered: true}), func(v *View) {
+			for n := range v.Owners {
+				if v.Owners[n].Region == "north" {
+					v.Owners[n].Region, v.Owners[n].Lost = "east", 103
+				}
+			}
+		}}, Action{Kind: CompleteMove, Region: "west"}},
+		{"also before the target's failback is due", changes{moving("east"), abandoned, is("east", Member{State: Current, Displaced: true, Failovers: 9})},
+			Action{Kind: CompleteMove, Region: "west"}},
+		{"only the target completes it", changes{moving("north"), abandoned}, Action{}},
 		{"kept out", changes{drained(Drained{KeepOut: true}), taken, westOut}, Action{}},
 		{"an aborted failback", changes{is("west", Member{State: Current, Displaced: true}),
 			func(v *View) { v.NowMillis, v.Intentions.AbortedMillis = 2000, map[string]int64{"west": 1000} }}, Action{}},

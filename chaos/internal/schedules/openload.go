@@ -184,6 +184,9 @@ func (p *player) sendToBalancer(ctx context.Context, o *order) history.Value {
 			p.countWatched(err != nil)
 		}
 		isSlow := errors.Is(err, context.DeadlineExceeded) || errors.Is(err, checkout.ErrPending)
+		if err != nil && !isSlow && p.Rate > 0 {
+			p.say("%s was answered with an error at %s: %v", o.Key, time.Now().UTC().Format("15:04:05.0"), err)
+		}
 		if isLongest := p.meter.addAttempt(first, o, !isSlow); isLongest && p.Rate > 0 && time.Since(first) > longWait {
 			p.say("%s to %s has waited %.1f s since %s: %+v", o.Key, o.to, time.Since(first).Seconds(), first.UTC().Format("15:04:05.0"), o.Answers)
 		}

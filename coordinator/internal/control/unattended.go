@@ -44,13 +44,29 @@ func (s *Service) Unattended(member string, prepare func(context.Context, surviv
 
 func (u Unattended) progress(line string) { u.log.Info("progress of an automatic step", "text", line) }
 
-// Moving returns survival.View.Moving and IsOperatorsMove.
-func (u Unattended) Moving(ctx context.Context) (regions []string, isOperators bool, _ error) {
+// RunningMove describes the operation in progress to a watcher.
+type RunningMove struct {
+	// Regions is survival.View.Moving.
+	Regions []string
+	// Batch changes with each batch of a move that a watcher has started. It is "" for any other operation, and during a pause.
+	Batch string
+}
+
+// Moving returns the zero value if no operation is in progress.
+func (u Unattended) Moving(ctx context.Context) (RunningMove, error) {
 	run, err := u.s.current(ctx)
 	if err != nil || run == nil {
-		return nil, false, err
+		return RunningMove{}, err
 	}
-	return []string{run.Plan.From, run.Plan.To}, !isAutomatic(&run.Plan), nil
+	move := RunningMove{Regions: []string{run.Plan.From, run.Plan.To}}
+	if isWatchersMove(run) {
+		move.Batch = fmt.Sprint(run.Plan.ID, "/", run.Next)
+	}
+	return move, nil
+}
+
+func isWatchersMove(run *failover.Run) bool {
+	return isAutomatic(&run.Plan) && run.Plan.Kind != failover.Forced && run.Status != failover.Paused
 }
 
 // Perform does an action's work, and then writes its roster. owners and roster are those from which it was decided.
@@ -97,7 +113,7 @@ func (u Unattended) work(ctx context.Context, action survival.Action, owners *sl
 		return u.prepare(ctx, action.Kind, owners)
 	case survival.TakeOver:
 		return u.takeOver(ctx, action.Region, owners)
-	case survival.Recover, survival.Admit, survival.FailBack, survival.Drain:
+	case survival.Recover, survival.Admit, survival.FailBack, survival.Drain, survival.CompleteMove:
 		return u.rejoin(ctx, action)
 	}
 	return nil

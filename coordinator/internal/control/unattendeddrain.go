@@ -61,13 +61,16 @@ func (u Unattended) endMove(ctx context.Context, drained string) error {
 	return err
 }
 
-// completeMoveFrom ends a drain's move that nobody drives any longer, because the region was returned.
-func (u Unattended) completeMoveFrom(ctx context.Context, region string) error {
+// completeMove drives a watcher's move to its end. That may be an abort which has begun.
+func (u Unattended) completeMove(ctx context.Context) error {
 	run, err := u.s.current(ctx)
-	if err != nil || run == nil || run.Plan.From != region || run.Plan.Kind == failover.Forced {
+	if err != nil || run == nil || !isWatchersMove(run) {
 		return err
 	}
-	return u.endMove(ctx, region)
+	if _, err := u.s.moves.operation(u.actor, run.Plan.ID).Drive(ctx, u.progress); err != nil {
+		return err
+	}
+	return u.forgetHomes(ctx, run.Plan.To)
 }
 
 // noteHomes returns a region's slots, after it has stored where each will return. A handover hides that a slot was failed over from a third region.

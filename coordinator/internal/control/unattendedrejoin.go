@@ -33,6 +33,8 @@ func (u Unattended) rejoin(ctx context.Context, action survival.Action) error {
 		return u.failBack(ctx, action)
 	case survival.Drain:
 		return u.drain(ctx, action)
+	case survival.CompleteMove:
+		return u.completeMove(ctx)
 	}
 	return u.recoverRegion(ctx, action, member)
 }
@@ -124,9 +126,6 @@ func (u Unattended) repeatUncovered(ctx context.Context, action survival.Action,
 
 func (u Unattended) failBack(ctx context.Context, action survival.Action) error {
 	run := &RecoveryRun{s: u.s, req: unattendedRecovery(action), actor: u.actor, progress: u.progress}
-	if err := u.completeMoveFrom(ctx, action.Region); err != nil {
-		return err
-	}
 	if err := run.resumeOperation(ctx); err != nil {
 		return err
 	}

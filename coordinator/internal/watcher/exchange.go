@@ -6,6 +6,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/lockstep-tx/lockstep/coordinator/internal/control"
 	"github.com/lockstep-tx/lockstep/region/arbiter"
 	"github.com/lockstep-tx/lockstep/region/survival"
 )
@@ -17,10 +18,9 @@ const repeatAfter = 500 * time.Millisecond
 
 // exchange is what a round has read.
 type exchange struct {
-	reports         []survival.Report
-	orders          arbiter.Orders
-	moving          []string
-	isOperatorsMove bool
+	reports []survival.Report
+	orders  arbiter.Orders
+	move    control.RunningMove
 }
 
 // exchange writes the coordinator's own report, and deletes those of the members that are gone. It is safe to repeat.
@@ -28,7 +28,7 @@ func (w *Watcher) exchange(ctx context.Context, own *survival.Report, gone []str
 	var reads errgroup.Group
 	reads.Go(func() (err error) { got.reports, err = w.Arbiter.Reports(ctx, own, gone...); return err })
 	reads.Go(func() (err error) { got.orders, err = w.Arbiter.Orders(ctx); return err })
-	reads.Go(func() (err error) { got.moving, got.isOperatorsMove, err = w.Task().Moving(ctx); return err })
+	reads.Go(func() (err error) { got.move, err = w.Task().Moving(ctx); return err })
 	err := reads.Wait()
 	return got, err
 }

@@ -88,6 +88,9 @@ type Watcher struct {
 	// rosterRevision is that of the last round. It was first read at rosterSince.
 	rosterRevision int64
 	rosterSince    time.Time
+	// batch is control.RunningMove.Batch of the last round. It was first read at batchSince.
+	batch      string
+	batchSince time.Time
 }
 
 // Prepared must be called once, when the exported fields are set.
@@ -281,8 +284,12 @@ func (w *Watcher) observe(ctx context.Context) (view survival.View, roster arbit
 		return view, roster, err
 	}
 	reports, orders := got.reports, got.orders
-	view.Moving = got.moving
-	view.IsOperatorsMove = got.isOperatorsMove
+	view.Moving = got.move.Regions
+	if got.move.Batch != "" && got.move.Batch == w.batch {
+		view.MoveIdle = time.Since(w.batchSince)
+	} else {
+		w.batch, w.batchSince = got.move.Batch, time.Now()
+	}
 	deployment := w.Place.Deployment()
 	view.Owners = w.Place.Owners()
 	view.Roster, view.Intentions, roster = orders.Roster, orders.Intentions, orders.RosterRow
