@@ -116,10 +116,21 @@ func (s *Server) httpServer() *http.Server {
 		}
 		return auth.RoleOperator
 	}, refuseDTM)
-	return s.newHTTPServer(s.withNativeAPI(s.counted("http", guarded, func(r *http.Request) string {
+	return s.newHTTPServer(s.closingBeforeStop(s.withNativeAPI(s.counted("http", guarded, func(r *http.Request) string {
 		_, path := auth.PathToken(r.URL.Path)
 		return dtmwire.RouteOf(path)
-	})))
+	}))))
+}
+
+// closingBeforeStop ends each connection after its response once a stop is near. A client that kept its connection
+// could send a request just when the stop closes it, and would get no response.
+func (s *Server) closingBeforeStop(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if s.stopping.Load() || s.regions != nil && s.isLeaving() {
+			w.Header().Set("Connection", "close")
+		}
+		next.ServeHTTP(w, r)
+	})
 }
 
 // JSON-RPC's codes for who may not: next to those of dtmwire's faults.

@@ -14,6 +14,16 @@ func TestNewConnectionsAreServedDuringTheShutdownDelay(t *testing.T) {
 	if code, _, body := ask(t, web(t, nil), "POST", "http://"+p.addr.HTTP+"/api/dtmsvr/prepare", "", `{"gid":"late","trans_type":"tcc"}`); code != http.StatusOK {
 		t.Errorf("a new transaction got %d %s", code, body)
 	}
+	keeping := &http.Transport{}
+	defer keeping.CloseIdleConnections()
+	response, err := (&http.Client{Transport: keeping}).Get("http://" + p.addr.HTTP + "/api/ping")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer response.Body.Close()
+	if !response.Close {
+		t.Error("the client may keep its connection, and send a request on it just when it is closed")
+	}
 	if err := <-stopped; err != nil {
 		t.Error(err)
 	}
