@@ -8,6 +8,8 @@ import (
 	"net/http"
 	"slices"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
 	"github.com/lockstep-tx/lockstep/region/history"
 	"github.com/lockstep-tx/lockstep/region/place"
@@ -29,18 +31,23 @@ func isAdoptionBlock(p place.AccountProblem) bool {
 }
 
 // passed returns nothing for an operator's command, whose success means that every account is usable.
-func (s Accounts) passed(ctx context.Context) (all passedAccounts, _ error) {
+func (s Accounts) passed(ctx context.Context) (passedAccounts, error) {
 	if !s.passesBlocked {
 		return nil, nil
 	}
-	for _, region := range s.File.Names() {
-		blocked, err := s.listAccounts(ctx, region, protocol.Blocks, s.Timeout)
-		if err != nil {
-			return nil, err
-		}
-		all = append(all, slices.DeleteFunc(blocked, func(p place.AccountProblem) bool { return !isAdoptionBlock(p) })...)
+	regions := s.File.Names()
+	blocked := make([][]place.AccountProblem, len(regions))
+	var reads errgroup.Group
+	for i, region := range regions {
+		reads.Go(func() (err error) {
+			blocked[i], err = s.listAccounts(ctx, region, protocol.Blocks, s.Timeout)
+			return err
+		})
 	}
-	return all, nil
+	if err := reads.Wait(); err != nil {
+		return nil, err
+	}
+	return slices.DeleteFunc(slices.Concat(blocked...), func(p place.AccountProblem) bool { return !isAdoptionBlock(p) }), nil
 }
 
 // blockReplicas mirrors the homes' blocks in the other regions, and returns passed with the new blocks.

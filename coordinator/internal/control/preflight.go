@@ -76,46 +76,30 @@ func (s Monitor) Preflight(ctx context.Context, req MoveRequest) ([]Check, error
 		return nil, err
 	}
 	p, slots := &preflight{MoveRequest: req}, selected.ownedBy(owners, req.From)
-	p.checks = s.memberWarnings(ctx)
-	for _, r := range regions {
-		if p.involves(r.Region) && r.Status != nil {
-			for _, check := range s.storeChecks(ctx, r.Region) {
-				check.Waived = !check.OK && slices.Contains(req.Waive, "database")
-				p.checks = append(p.checks, check)
-			}
-		}
-	}
-	ctx, cancel := s.within(ctx)
-	defer cancel()
-	began := time.Now()
-	dep, err := s.Arbiter.Deployment(ctx)
+	facts, err := s.readPreflight(ctx, p, regions, owners)
 	if err != nil {
 		return nil, err
 	}
+	dep := facts.dep
 	if err := notRemoved(&dep, req.To); err != nil {
 		return nil, err
 	}
-	took := time.Since(began)
-	p.add("arbiter", took < arbiterRTTMax, "a majority answers in %v, %d slots have owners", took.Round(time.Millisecond), slot.Count)
-	switch operation, err := s.inProgress(ctx, owners); {
-	case err != nil:
-		return nil, err
-	case operation == "":
+	p.checks = facts.members
+	for _, check := range slices.Concat(facts.stores...) {
+		check.Waived = !check.OK && slices.Contains(req.Waive, "database")
+		p.checks = append(p.checks, check)
+	}
+	p.add("arbiter", facts.arbiterTook < arbiterRTTMax, "a majority answers in %v, %d slots have owners", facts.arbiterTook.Round(time.Millisecond), slot.Count)
+	if facts.operation == "" {
 		p.add("operation", true, "no other operation is in progress")
-	default:
-		p.add("operation", false, "%s; %s", operation, awaitOperation.Note)
+	} else {
+		p.add("operation", false, "%s; %s", facts.operation, awaitOperation.Note)
 	}
 	p.checkRecovery(&dep, owners, slots)
-	if roster, _, err := s.Arbiter.Roster(ctx); err != nil {
-		return nil, err
-	} else if len(roster.NotCurrent([]string{req.To})) > 0 {
-		p.add("roster", false, "%s is %s, so it may lack commits and accounts; wait until it has rejoined", req.To, roster.Regions[req.To].State)
+	if len(facts.roster.NotCurrent([]string{req.To})) > 0 {
+		p.add("roster", false, "%s is %s, so it may lack commits and accounts; wait until it has rejoined", req.To, facts.roster.Regions[req.To].State)
 	}
-	loss, err := s.declaredLoss(ctx, req.To)
-	if err != nil {
-		return nil, err
-	}
-	if loss != nil && !loss.CaughtUp {
+	if facts.loss != nil && !facts.loss.CaughtUp {
 		p.add("catch-up", false, "%s lost its disks, and its accounts have not passed a comparison since", req.To).Action = Action{Kind: RecoverRegion, Region: req.To}
 	}
 	versions := map[string]bool{}
@@ -127,21 +111,14 @@ func (s Monitor) Preflight(ctx context.Context, req MoveRequest) ([]Check, error
 	if len(versions) > 0 {
 		p.add("version", len(versions) == 1, "the coordinators run version %s", strings.Join(slices.Sorted(maps.Keys(versions)), ", "))
 	}
-	table, err := registry.Load(ctx, s.Arbiter)
-	if err != nil {
-		return nil, err
-	}
-	for _, part := range table.All() {
-		asked := part
-		asked.Endpoints = maps.Clone(part.Endpoints)
-		maps.DeleteFunc(asked.Endpoints, func(region, _ string) bool { return slices.Contains(s.leftOut, region) })
-		can, err := s.probe(ctx, &asked)
+	for _, probed := range facts.participants {
+		part, can, err := probed.participant, probed.can, probed.err
 		effect, ok, action := handoverEffect(&part, &dep, owners, slots, req.To)
 		problem := ""
 		switch {
 		case part.Endpoints[req.To] == "" && part.Placement != registry.Pinned:
 			problem, action = "; it has no endpoint in region "+req.To, Action{Kind: SetEndpoint, Participant: part.Name, Region: req.To}
-		case err == nil && len(asked.Endpoints) == len(part.Endpoints) && outdated(&part, can) != "":
+		case err == nil && probed.isComplete && outdated(&part, can) != "":
 			problem = fmt.Sprintf("; it is registered as %s, but %s", Capabilities(part.Can), outdated(&part, can))
 			action = Action{Kind: ProbeParticipant, Participant: part.Name}
 		}

@@ -10,8 +10,11 @@ import (
 	"slices"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/lockstep-tx/lockstep/coordinator/api/admin"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
+	"github.com/lockstep-tx/lockstep/region/arbiter"
 	"github.com/lockstep-tx/lockstep/region/failover"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
@@ -257,12 +260,11 @@ func (s deployment) slotsAway(ctx context.Context, region string) (map[string][]
 	}
 	ctx, cancel := s.within(ctx)
 	defer cancel()
+	var orders arbiter.Orders
+	var reading errgroup.Group
+	reading.Go(func() (err error) { orders, err = s.Arbiter.Orders(ctx); return err })
 	seals, err := s.Arbiter.AllSeals(ctx)
-	if err != nil {
-		return nil, err
-	}
-	orders, err := s.Arbiter.Orders(ctx)
-	if err != nil {
+	if err := cmp.Or(err, reading.Wait()); err != nil {
 		return nil, err
 	}
 	away, members := map[string][]int{}, dep.Members()

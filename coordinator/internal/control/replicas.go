@@ -1,6 +1,7 @@
 package control
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -31,10 +32,9 @@ func (op *Operation) prepareBatch(ctx context.Context, r *failover.Run, slots []
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	err := op.awaitTarget(ctx, r.Plan.Patience(), func() error {
-		if err := op.checkAdopted(ctx, r); err != nil {
-			return err
-		}
-		return op.checkLag(ctx, r)
+		var lag errgroup.Group
+		lag.Go(func() error { return op.checkLag(ctx, r) })
+		return cmp.Or(op.checkAdopted(ctx, r), lag.Wait())
 	})
 	if err == nil {
 		err = op.prepareReplicas(ctx, r, slots)
