@@ -1,7 +1,6 @@
 package control
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -32,9 +31,10 @@ func (op *Operation) prepareBatch(ctx context.Context, r *failover.Run, slots []
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	err := op.awaitTarget(ctx, r.Plan.Patience(), func() error {
-		var lag errgroup.Group
-		lag.Go(func() error { return op.checkLag(ctx, r) })
-		return cmp.Or(op.checkAdopted(ctx, r), lag.Wait())
+		if err := op.checkAdopted(ctx, r); err != nil {
+			return err
+		}
+		return op.checkLag(ctx, r)
 	})
 	if err == nil {
 		err = op.prepareReplicas(ctx, r, slots)
