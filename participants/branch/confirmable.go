@@ -8,6 +8,9 @@ import (
 	"net/http"
 	"slices"
 
+	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/proto"
+
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/region/protocol"
 )
@@ -224,14 +227,18 @@ func (p *Participant) repeatCheck(j *job) func() error {
 	if p.mayRepeatUntrackedDebit(j) {
 		return func() error { return p.barrier.RefuseDroppedTry(j.ctx, j.call) }
 	}
-	comparesHold := j.op.keeper != nil && j.op.op == barrier.OpTry && !j.overGRPC
+	comparesHold := j.op.keeper != nil && j.op.op == barrier.OpTry
 	comparesPlan := p.planner != nil && mayBePlannedAnew(j)
 	if !comparesHold && !comparesPlan {
 		return nil
 	}
 	return func() error {
 		if comparesHold {
-			if err := j.op.keeper.CheckRepeatedTry(j.ctx, j.op.branch, k, j.payload); err != nil {
+			payload, err := j.jsonPayload()
+			if err != nil {
+				return fmt.Errorf("%w: payload: %w", barrier.ErrInvalid, err)
+			}
+			if err := j.op.keeper.CheckRepeatedTry(j.ctx, j.op.branch, k, payload); err != nil {
 				return err
 			}
 		}
@@ -240,4 +247,16 @@ func (p *Participant) repeatCheck(j *job) func() error {
 		}
 		return nil
 	}
+}
+
+// jsonPayload returns the payload of a holdKeeper's job as a call over HTTP would have it.
+func (j *job) jsonPayload() ([]byte, error) {
+	if !j.overGRPC {
+		return j.payload, nil
+	}
+	decoded, err := j.op.decode(j.payload, true)
+	if message, isProtobuf := decoded.(proto.Message); isProtobuf && err == nil {
+		return protojson.Marshal(message)
+	}
+	return j.payload, err
 }
