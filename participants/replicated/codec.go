@@ -37,6 +37,7 @@ type handler interface {
 	// parse is describe for a payload as a call has it.
 	parse(raw []byte) (branch.Held, string, error)
 	check(state, payload string) error
+	covers(held, repeat string) (bool, error)
 	// rehearse runs Check, Try and Cancel.
 	rehearse(cache values, state, payload string) (string, error)
 	run(cache values, state, payload string, ops ...string) (string, error)
@@ -224,6 +225,18 @@ func (b Branch[S, P]) check(state, payload string) error {
 		return err
 	}
 	return b.checkValues(*s, *p)
+}
+
+func (b Branch[S, P]) covers(held, repeat string) (bool, error) {
+	if b.Covers == nil {
+		return false, nil
+	}
+	first, firstErr := decode[P](held)
+	second, secondErr := decode[P](repeat)
+	if err := errors.Join(firstErr, secondErr); err != nil {
+		return false, err
+	}
+	return b.Covers(first, second), nil
 }
 
 func (b Branch[S, P]) checkValues(state S, payload P) error {

@@ -227,6 +227,9 @@ func (a *account) requireCovered(hold, want entry) (err error) {
 		return err
 	}
 	released, isReserved, err := a.reservesSame(hold, want)
+	if err == nil && !isReserved {
+		isReserved, err = h.covers(hold.Payload, want.Payload)
+	}
 	if err != nil {
 		return err
 	}

@@ -125,7 +125,7 @@ func (a *account) replaceHold(ctx context.Context, call *barrier.Call, hold, rec
 }
 
 // reservesSame reports whether the account would be as it is now if the recorded payload had been tried instead of the hold's.
-// If so, released is its state without the hold.
+// released is its state without the hold, unless the effects differ or the payload has a plan.
 func (a *account) reservesSame(hold, recorded entry) (released string, isSame bool, _ error) {
 	if !hold.isFor(recorded) || plans.Has([]byte(recorded.Payload)) {
 		return "", false, nil

@@ -109,6 +109,9 @@ type Branch[S, P any] struct {
 	// Try reserves, Confirm completes the reservation, and Cancel exactly undoes Try.
 	// Confirm is required. Try and Cancel may be nil if there is nothing to reserve.
 	Try, Confirm, Cancel func(state *S, payload P)
+	// Covers reports whether a hold also reserves everything for a repeat of its try, whose Try would leave another state.
+	// Set it if Try stores a part of the payload that reserves nothing, such as a time. Check must still accept the repeat.
+	Covers func(held, repeat P) bool
 	// Closes makes the branch close its account in every region. Later tries are refused, Table.Erase is applied to every copy of
 	// the state, and the other branches' payloads are deleted. This branch's payload should have no personal data.
 	Closes bool

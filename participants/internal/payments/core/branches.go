@@ -62,6 +62,8 @@ var Branches = map[string]tcc{
 		},
 		Try:    func(a *Account, p Posting) { a.Pending = a.Pending.With(*p.Event) },
 		Cancel: func(a *Account, p Posting) { a.Pending = a.Pending.without(p.Event.Gid) },
+		// A repeat after a failover has another stamp or author. Other tries wait only for the operation.
+		Covers: func(held, repeat Posting) bool { return Digest(held.Event.Operation) == Digest(repeat.Event.Operation) },
 		Confirm: func(a *Account, p Posting) {
 			a.Pending, a.Events = a.Pending.without(p.Event.Gid), a.Events.With(*p.Event)
 			a.Events.eraseStamps()
