@@ -327,6 +327,7 @@ func (v *View) failBack(h *Health) Action {
 	case v.heirOf(h.Name) != v.Self || m.State != Current || isRecovering || awaitsOtherMove || v.isDrained(h.Name) || v.Intentions.AutomationOff:
 	case hasSlotsAway && v.hasWaitedForFailback(h):
 		m.Displaced = false
+		m.PassedProbes = false
 		return Action{Kind: FailBack, Region: h.Name, Why: "it is current and healthy", Then: v.Roster.with(h.Name, m)}
 	case !hasSlotsAway && m.Failovers+m.Relapses > 0 && h.Healthy > stableAfter:
 		m.Failovers = 0
@@ -336,8 +337,8 @@ func (v *View) failBack(h *Health) Action {
 	return Action{}
 }
 
-// abandonedAfter is longer than a batch may take.
-const abandonedAfter = 15 * time.Second
+// abandonedAfter is long, because the preparation of a large batch shows no progress, and a second driver would repeat it.
+const abandonedAfter = time.Minute
 
 // completeMove has the target finish a move that nobody seems to drive, as after a restart of its driver or the end of its drain.
 // Recoveries and failbacks wait for it. It is safe if the first driver continues too.
