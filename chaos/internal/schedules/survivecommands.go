@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"slices"
 	"strings"
 	"time"
 
@@ -17,9 +18,7 @@ func (u *unattended) planCommand(ctx context.Context, e Event) outage {
 	giveBack := func() error { return u.order(ctx, "return", e.Region, "--wait", "0") }
 	switch e.Kind {
 	case failoverEvent:
-		return outage{heal: nothing, fail: func() error {
-			return u.order(ctx, "failover", "--from", e.Region, "--to", e.To, "--confirm-region", e.Region)
-		}}
+		return outage{heal: nothing, fail: func() error { return u.order(ctx, failoverCommand(e, u.outcome.Fault.events())...) }}
 	case drainOutage:
 		return outage{heal: giveBack, fail: u.timedMove(func() error { return u.order(ctx, "drain", e.Region, "--to", e.To) })}
 	case automationOffEvent:
@@ -29,6 +28,18 @@ func (u *unattended) planCommand(ctx context.Context, e Event) outage {
 		return outage{fail: u.timedMove(func() error { return u.terminate(ctx, node) }), heal: node.Launch}
 	}
 	return outage{fail: giveBack, heal: nothing}
+}
+
+// failoverCommand has the flag that a running region requires, unless the timeline has killed the region for good.
+func failoverCommand(e Event, timeline []Event) []string {
+	args := []string{"failover", "--from", e.Region, "--to", e.To, "--confirm-region", e.Region}
+	hasKilled := func(other Event) bool {
+		return other.Kind == killOutage && other.Region == e.Region && other.At <= e.At && other.For == 0
+	}
+	if slices.ContainsFunc(timeline, hasKilled) {
+		return args
+	}
+	return append(args, "--although-it-answers")
 }
 
 // order runs a subcommand of lockstep region that must succeed.
