@@ -20,7 +20,9 @@ func TestNewConnectionsAreServedDuringTheShutdownDelay(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer response.Body.Close()
+	if err := response.Body.Close(); err != nil {
+		t.Error(err)
+	}
 	if !response.Close {
 		t.Error("the client may keep its connection, and send a request on it just when it is closed")
 	}
