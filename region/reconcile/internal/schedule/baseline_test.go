@@ -61,6 +61,18 @@ func (w *Scheduler) isDue(at time.Time) bool {
 	return slices.ContainsFunc(w.at.Again, func(d Due) bool { return d.From <= at.UnixMilli() && at.UnixMilli() < d.To })
 }
 
+// scanOnce returns a scanner that has stored the sums with its first window.
+func scanOnce(t *testing.T, p *drifttest.Pair, sums map[int64]int64) *Scheduler {
+	first, _, _ := newWatch(p, 10*time.Second)
+	withLedger(first, summing(t, sums))
+	first.Name, first.Interval, first.Memory = "server", time.Second, &Memory{}
+	if err := first.load(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	first.next(t.Context())
+	return first
+}
+
 func TestANewScannerComparesWhatWasAlteredBeforeItStarted(t *testing.T) {
 	for name, c := range map[string]struct{ survivors, altered bool }{
 		"a restart": {false, true}, "a failover": {true, true}, "a restart without damage": {false, false},
@@ -69,13 +81,7 @@ func TestANewScannerComparesWhatWasAlteredBeforeItStarted(t *testing.T) {
 			p := drifttest.NewPair(t, 0, 0)
 			posted, untouched := time.Now().Add(-time.Minute), time.Now().Add(-4*time.Minute)
 			sums := map[int64]int64{posted.Unix(): 7, untouched.Unix(): 9}
-			first, _, _ := newWatch(p, 10*time.Second)
-			withLedger(first, summing(t, sums))
-			first.Name, first.Interval, first.Memory = "server", time.Second, &Memory{}
-			if err := first.load(t.Context()); err != nil {
-				t.Fatal(err)
-			}
-			first.next(t.Context())
+			first := scanOnce(t, p, sums)
 			if c.altered {
 				delete(sums, posted.Unix())
 			}
@@ -101,18 +107,11 @@ func TestTheSurvivorsCompareAChangeThatAnInterruptedScanHadNoticed(t *testing.T)
 	p := drifttest.NewPair(t, 0, 0)
 	posted := time.Now().Add(-time.Minute)
 	sums := map[int64]int64{posted.Unix(): 7}
-	first, _, _ := newWatch(p, 10*time.Second)
-	withLedger(first, summing(t, sums))
-	first.Name, first.Interval, first.Memory = "server", time.Second, &Memory{}
-	if err := first.load(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	first.next(t.Context())
+	first := scanOnce(t, p, sums)
 	clear(sums)
 	first.recheck(t.Context())
 
 	startSurvivors := func() *Scheduler {
-		time.Sleep(2 * time.Millisecond) // Baselines are ordered by the millisecond.
 		w := &Scheduler{Scanner: first.Scanner, Arbiter: first.Arbiter, Share: 1, Window: time.Minute, From: first.From, Interval: time.Millisecond,
 			Memory: first.Memory, Survivors: true, Name: "survivors", Interrupted: "server"}
 		if err := w.load(t.Context()); err != nil {
