@@ -30,7 +30,7 @@ func (u *unattended) planCommand(ctx context.Context, e Event) outage {
 	return outage{fail: giveBack, heal: nothing}
 }
 
-// failoverCommand has the flag that a running region requires, unless the timeline has killed the region for good.
+// failoverCommand has the flag that a running region requires, unless the timeline has killed the region permanently.
 func failoverCommand(e Event, timeline []Event) []string {
 	args := []string{"failover", "--from", e.Region, "--to", e.To, "--confirm-region", e.Region}
 	hasKilled := func(other Event) bool {
