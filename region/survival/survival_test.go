@@ -92,6 +92,8 @@ func TestDecide(t *testing.T) {
 		{"kept out while it joins", changes{drained(Drained{KeepOut: true}), taken, is("west", Member{State: Joining})}, west(Record, Member{})},
 		{"stopping while it joins", changes{func(v *View) { v.Regions[1].Leaving = true }, taken, is("west", Member{State: Joining})}, west(Record, Member{})},
 		{"returned during its drain", changes{moving("east"), func(v *View) { v.Intentions.NoteHome(1, "west") }}, Action{}},
+		{"a failback forgets that the fault passed the probes", changes{is("west", Member{State: Current, Displaced: true, PassedProbes: true})},
+			west(FailBack, Member{State: Current})},
 		{"nobody drives that move", changes{moving("east"), abandoned}, Action{Kind: CompleteMove, Region: "west"}},
 		{"also while a third region awaits its recovery", changes{moving("east"), abandoned, is("north", Member{Displaced: true, Covered: true}), func(v *View) {
 			for n := range v.Owners {
