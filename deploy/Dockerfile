@@ -1,7 +1,7 @@
 # Builds the same image as make dist. From the repository's root:
 #   docker build -f deploy/Dockerfile --build-arg VERSION=v1.0.0 -t lockstep .
 ARG TOOLS_IMAGE=postgres:18
-FROM --platform=$BUILDPLATFORM golang:1.26 AS build
+FROM --platform=$BUILDPLATFORM golang:1.27 AS build
 WORKDIR /src
 COPY go.mod go.sum ./
 RUN go mod download

@@ -11,7 +11,7 @@ permissions:
 jobs:
   suite:
     runs-on: ubuntu-latest
-    container: {image: "golang:1.26-bookworm"}
+    container: {image: "golang:1.27-bookworm"}
     timeout-minutes: 40
     steps:
       - uses: actions/checkout@v4
@@ -23,7 +23,7 @@ jobs:
   mutants:
     if: github.event_name == 'schedule'
     runs-on: ubuntu-latest
-    container: {image: "golang:1.26-bookworm", options: --privileged}
+    container: {image: "golang:1.27-bookworm", options: --privileged}
     timeout-minutes: 100
     steps:
       - uses: actions/checkout@v4
@@ -32,7 +32,7 @@ jobs:
   nightly:
     if: github.event_name == 'schedule'
     runs-on: ubuntu-latest
-    container: {image: "golang:1.26-bookworm", options: --privileged}
+    container: {image: "golang:1.27-bookworm", options: --privileged}
     timeout-minutes: 180
     steps:
       - uses: actions/checkout@v4
@@ -45,7 +45,7 @@ jobs:
   recall:
     if: github.event_name == 'schedule'
     runs-on: ubuntu-latest
-    container: {image: "golang:1.26-bookworm", options: --privileged}
+    container: {image: "golang:1.27-bookworm", options: --privileged}
     timeout-minutes: 240
     steps:
       - uses: actions/checkout@v4

@@ -3,7 +3,7 @@
 # The nightly set installs Debian packages and needs loop devices, network namespaces, FUSE and the full git history.
 # Replace the tag "privileged" with that of your runner for privileged containers.
 chaos:
-  image: golang:1.26-bookworm
+  image: golang:1.27-bookworm
   timeout: 40 minutes
   rules:
     - if: $CI_PIPELINE_SOURCE == "merge_request_event"
@@ -17,7 +17,7 @@ chaos:
       junit: chaos-out/junit.xml
 
 chaos-mutants:
-  image: golang:1.26-bookworm
+  image: golang:1.27-bookworm
   timeout: 100 minutes
   tags: [privileged]
   rules:
@@ -26,7 +26,7 @@ chaos-mutants:
     - make chaos-mutants
 
 chaos-nightly:
-  image: golang:1.26-bookworm
+  image: golang:1.27-bookworm
   timeout: 180 minutes
   tags: [privileged]
   variables:
@@ -43,7 +43,7 @@ chaos-nightly:
       junit: chaos-out/junit.xml
 
 chaos-recall:
-  image: golang:1.26-bookworm
+  image: golang:1.27-bookworm
   timeout: 4 hours
   tags: [privileged]
   rules:
@@ -58,7 +58,7 @@ chaos-recall:
       junit: chaos-out/junit.xml
 
 simulated:
-  image: golang:1.26
+  image: golang:1.27
   timeout: 3 hours
   rules:
     - if: $CI_PIPELINE_SOURCE == "schedule"

@@ -17,7 +17,7 @@ import (
 )
 
 // kafkaVersion names the jars in the cache: those of deploy/dev/kafka/pom.xml.
-const kafkaVersion = "4.3.1"
+const kafkaVersion = "4.4.0"
 
 // kafkaJars is where the jars are kept between runs. It is made whole or not at all.
 func kafkaJars() (string, error) {

@@ -12,6 +12,10 @@
   <artifactId>credit-service</artifactId>
   <version>1</version>
 
+  <properties>
+    <java.version>25</java.version>
+  </properties>
+
   <dependencies>
     <dependency>
       <groupId>io.github.lockstep-tx</groupId>

@@ -52,7 +52,7 @@ func savedMapping(t *testing.T, titled bool) *Mapping {
 
 func gzipped(text string) string {
 	var out bytes.Buffer
-	w := gzip.NewWriter(&out)
+	w := must(gzip.NewWriterLevel(&out, gzip.BestCompression)) // The default level does not reach the expansion limit.
 	must(w.Write([]byte(text)))
 	must(0, w.Close())
 	return out.String()

@@ -1,5 +1,5 @@
 lockstep-chaos:
-  image: golang:1.26
+  image: golang:1.27
   timeout: 60 minutes
   rules:
     - if: $CI_PIPELINE_SOURCE == "merge_request_event"

@@ -10,7 +10,7 @@ import (
 // protobufChanges lists the violations of buf's default FILE rules, which cover the wire, JSON and generated code.
 func protobufChanges(ctx context.Context, released, dir string) ([]string, error) {
 	const exitViolations = 100
-	modules, err := installFromNPM(ctx, "@bufbuild/buf@1.65.0") // This is its makers' binary. Building it takes minutes.
+	modules, err := installFromNPM(ctx, "@bufbuild/buf@1.76.0") // This is its makers' binary. Building it takes minutes.
 	if err != nil {
 		return nil, err
 	}

@@ -12,7 +12,7 @@ import (
 )
 
 // pythonTools are the pinned packages that lint and type-check Python, and compare its APIs.
-var pythonTools = []string{"ruff==0.17.8", "mypy==2.5.0", "griffe==2.4.1"}
+var pythonTools = []string{"ruff==0.17.8", "mypy==2.5.0", "griffe==2.5.0"}
 
 // installPythonTools returns the interpreter of an environment that has pythonTools.
 func installPythonTools(ctx context.Context) (string, error) {

@@ -11,7 +11,8 @@ import (
 )
 
 // scriptTools are the pinned npm packages that lint and type-check JavaScript and TypeScript.
-var scriptTools = []string{"typescript@5.9.3", "oxlint@1.99.0", "@types/node@20.19.0"}
+// TypeScript 7 has no stable compiler API, so the compatibility check reads declarations with that of TypeScript 6.
+var scriptTools = []string{"typescript@7.1.2", "@typescript/typescript6@6.0.2", "oxlint@1.101.0", "@types/node@26.6.13"}
 
 // lintScripts lints files with oxlint, and type-checks them with the nearest tsconfig.json, which must include them.
 func lintScripts(ctx context.Context, repo string, files []string) (findings []string, err error) {

@@ -11,7 +11,7 @@ func TestScriptsAreLintedAndTypeChecked(t *testing.T) {
 	t.Parallel()
 	repo := t.TempDir()
 	writeFiles(t, repo, map[string]string{
-		"web/tsconfig.json": `{"compilerOptions": {"allowJs": true, "checkJs": true, "noEmit": true, "strict": true, "types": [], "lib": ["es5"]}}`,
+		"web/tsconfig.json": `{"compilerOptions": {"allowJs": true, "checkJs": true, "noEmit": true, "strict": true, "types": [], "lib": ["es2025"]}}`,
 		"web/untyped.js":    "export const twice = (n) => n * 2;\n",
 		"stray.js":          "debugger;\n",
 	})

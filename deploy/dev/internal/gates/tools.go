@@ -16,7 +16,7 @@ import (
 // tool is a pinned Go program. Tools stay out of go.mod so that users' module graphs do not include them.
 type tool struct{ pkg, version string }
 
-var golangciLint = tool{"github.com/golangci/golangci-lint/v2/cmd/golangci-lint", "v2.12.2"}
+var golangciLint = tool{"github.com/golangci/golangci-lint/v2/cmd/golangci-lint", "v2.16.0"}
 
 // install returns the path of the tool, which it builds on first use.
 func (t tool) install(ctx context.Context) (string, error) {

@@ -1,14 +1,12 @@
 """A sidecar's account: its id and its typed columns."""
 
 import datetime
-import re
 from collections.abc import Mapping
 from dataclasses import dataclass
 from decimal import Decimal
-from typing import Any, TypeVar
+from typing import Any
 from uuid import UUID
 
-T = TypeVar("T")
 IdPart = str | int | UUID
 AccountId = IdPart | tuple[IdPart, ...]
 
@@ -55,15 +53,13 @@ class Account:
         return datetime.date.fromisoformat(self.text(column))
 
     def timestamp(self, column: str) -> datetime.datetime:
-        # Python 3.10 parses neither "Z" nor a fraction of any length.
-        text = re.sub(r"\.\d+", lambda fraction: fraction[0].ljust(7, "0")[:7], self.text(column))
-        return datetime.datetime.fromisoformat(text.replace("Z", "+00:00"))
+        return datetime.datetime.fromisoformat(self.text(column))
 
     def _digits(self, column: str) -> str:
         value = self.row[column]
         return str(value) if type(value) in (int, float, Decimal) else self.text(column)
 
-    def _typed(self, column: str, kind: type[T]) -> T:
+    def _typed[T](self, column: str, kind: type[T]) -> T:
         value = self.row[column]
         if not isinstance(value, kind):
             raise TypeError(f"column {column} of account {self.id} is a {type(value).__name__}")

@@ -8,12 +8,10 @@ import ssl
 import time
 from collections.abc import Callable, Mapping, Sequence
 from os import PathLike
-from typing import TypeVar
 
 from ._endpoint import Endpoint, NoAnswerError, Request, Response
 from ._errors import KeyReusedError, OutcomeUnknownError, RequestRejectedError
 
-T = TypeVar("T")
 File = str | PathLike[str]
 
 # An address that has failed is asked last for this long, so that not every call waits for it.
@@ -75,14 +73,14 @@ class Regions:
         self._timeout, self._attempt_timeout = positive("timeout", timeout), positive("attempt_timeout", attempt_timeout)
         self._avoid_until = dict.fromkeys(self._endpoints, -math.inf)
 
-    def _call(self, request: Request, read: Callable[[Response], T], timeout: float | None) -> T:
+    def _call[T](self, request: Request, read: Callable[[Response], T], timeout: float | None) -> T:
         timeout = self._timeout if timeout is None else timeout
         now = time.monotonic()
         order = sorted(self._endpoints, key=lambda endpoint: max(self._avoid_until[endpoint], now))
         # Even a short deadline leaves time for every region.
         return self._repeat(order, request, read, timeout, min(self._attempt_timeout, timeout / len(order)))
 
-    def _repeat(self, order: list[Endpoint], request: Request, read: Callable[[Response], T], timeout: float, attempt_timeout: float) -> T:
+    def _repeat[T](self, order: list[Endpoint], request: Request, read: Callable[[Response], T], timeout: float, attempt_timeout: float) -> T:
         deadline = time.monotonic() + positive("timeout", timeout)
         due = dict.fromkeys(order, time.monotonic())
         backoff = dict.fromkeys(order, 0.1)

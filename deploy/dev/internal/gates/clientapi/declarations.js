@@ -1,10 +1,10 @@
 // Prints what src/index.ts exports, one fact on each line. A compatible change only adds lines.
-// The argument is a node_modules directory that has TypeScript and the types of Node.js.
+// The argument is a node_modules directory that has TypeScript's compiler API and the types of Node.js.
 
 import { createRequire } from "node:module";
 
 const modules = process.argv[1];
-const ts = createRequire(`${modules}/`)("typescript");
+const ts = createRequire(`${modules}/`)("@typescript/typescript6");
 const entry = "src/index.ts";
 const { config } = ts.readConfigFile("tsconfig.json", ts.sys.readFile);
 const { options } = ts.parseJsonConfigFileContent(config, ts.sys, ".");
