@@ -49,7 +49,7 @@ func (d *deployment) failOver(from *site) {
 func (d *deployment) stopAfterDrain(f Fault, began int64) {
 	left := began + f.For - d.w.now
 	mustWait := func(c *watcher) bool {
-		return c.site.at == f.Region && c.stopVerdict != survival.StopDrained && c.stopVerdict != survival.StopUndrained
+		return c.site.at == f.Region && (c.stopVerdict == survival.AwaitDrain || c.stopVerdict == survival.StopBesidePeer)
 	}
 	switch {
 	case left <= 0:

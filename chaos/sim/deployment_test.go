@@ -66,9 +66,11 @@ type site struct {
 	journal [groups]int
 	// defined has a bit for each account definition.
 	defined big.Int
+	// isAside is about the database of its unused participant.
+	isAside bool
 }
 
-func (s *site) loseDisks() { *s = site{at: s.at, name: s.name, refused: true} }
+func (s *site) loseDisks() { *s = site{at: s.at, name: s.name, refused: true, isAside: s.isAside} }
 
 // brokenRules are the mutants of the modelled work.
 type brokenRules struct {

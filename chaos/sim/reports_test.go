@@ -42,6 +42,7 @@ func (c *watcher) publish() {
 		r = survival.Report{Region: r.Region, Member: r.Member, Beat: r.Beat, Wants: r.Wants, FollowsIntentions: true, FailingStore: "a coordinator that is starting",
 			Parts: []survival.Part{{Kind: survival.Store, Region: r.Region, Cause: survival.Starting}}}
 	}
+	r.Checkpoints = true
 	c.report, c.reportedAt = r, d.w.now
 }
 
@@ -50,10 +51,12 @@ func (c *watcher) addProbes(r *survival.Report) {
 	if d.suffers(c.site, storeDown) {
 		r.FailingStore = "the journal"
 	}
-	if d.suffers(c.site, serviceDown, rolledBack, unusedDown) {
+	d.recoverAside(c.site)
+	lacksUnused := d.suffers(c.site, unusedDown) && !d.spares(c.site)
+	if d.suffers(c.site, serviceDown, rolledBack) || lacksUnused {
 		r.FailingService = "a participant"
 	}
-	r.LacksService = d.suffers(c.site, storeDown, serviceDown, unusedDown)
+	r.LacksService = d.suffers(c.site, storeDown, serviceDown) || lacksUnused
 	for _, s := range d.sites {
 		if !d.calls(c.site, s) {
 			r.Unreachable = append(r.Unreachable, s.name)
@@ -92,7 +95,7 @@ func (c *watcher) callForASecond() []survival.Part {
 	parts := []survival.Part{
 		journal,
 		{Kind: survival.Store, Region: own.name, Name: "arbiter", Calls: c.call(2+slots, true, arbiterLoss)},
-		{Kind: survival.Participant, Region: own.name, Name: "sidecar", Calls: c.call(1, !d.suffers(own, unusedDown), 0)},
+		c.probeUnused(),
 	}
 	for _, s := range d.sites {
 		calls := slots * d.countHomes(s)
@@ -106,6 +109,9 @@ func (c *watcher) callForASecond() []survival.Part {
 		ledger := survival.Part{Kind: survival.Participant, Region: s.name, Name: "ledger", Calls: c.call(calls, works, d.latePercent(own, s))}
 		ledger.Demand, ledger.Served = calls, calls-ledger.Failed
 		if s == own {
+			if d.suffers(own, serviceDown) {
+				ledger.Cause = survival.Down
+			}
 			ledger.Add(c.call(1, works, d.lateProbePercent(own)))
 		}
 		parts = append(parts, ledger)

@@ -168,6 +168,8 @@ func (c *watcher) advance() bool {
 			d.conduct()
 			return false
 		}
+	case survival.SetAside:
+		c.setAside()
 	case survival.Wait, survival.Record, survival.Enter:
 	}
 	return true
@@ -219,7 +221,7 @@ func (c *watcher) recoverSite(s *site) bool {
 		}
 		return false
 	}
-	if !d.calls(c.site, s) || !d.calls(s, c.site) || !d.writes(s) || d.suffers(s, storeDown, serviceDown, rolledBack, unusedDown) {
+	if !d.calls(c.site, s) || !d.calls(s, c.site) || !d.writes(s) || d.suffers(s, storeDown, serviceDown, rolledBack) || d.suffers(s, unusedDown) && !d.spares(s) {
 		return false
 	}
 	for g, o := range d.owners[:groups] {

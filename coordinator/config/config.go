@@ -69,7 +69,7 @@ type Config struct {
 
 	MaxUnreplicatedAge time.Duration `help:"Limit the data that a failover can lose. If a commit has not reached another live region within this time, new transactions use global durability or get 503. At least 5s; 0 means no limit." default:"0s" group:"Regions"`
 
-	ReadyWithoutKafka bool `help:"Stay ready while this region's Kafka fails. Transactions continue, but are not replicated until it recovers." group:"Regions"`
+	ReadyWithoutKafka bool `help:"Stay ready while this region's Kafka fails. Transactions continue, but are not replicated until it recovers. With --survive region, a coordinator always stays ready, and replication continues." group:"Regions"`
 
 	DriftScan                string        `help:"Drift scanning by one elected coordinator: detect, repair (also apply automatic repairs) or off." default:"detect" placeholder:"MODE" group:"Regions"`
 	DriftScanInterval        time.Duration `help:"Time between scans of recent transactions." default:"10s" group:"Regions"`

@@ -97,13 +97,18 @@ func (s survivor) awaitProtected() {
 
 func (s survivor) awaitProtectedWith(slotsOf func(region string) int) {
 	s.t.Helper()
+	s.awaitCurrentWith(slotsOf)
+	s.awaitOutput("region status", true, "survives a region: yes")
+}
+
+func (s survivor) awaitCurrentWith(slotsOf func(region string) int) {
+	s.t.Helper()
 	s.await("both regions are current and have their slots", func(r survival.Roster, owners *slot.Map) bool {
 		active := activeSlots(owners)
 		return !slices.ContainsFunc(s.names, func(name string) bool {
 			return r.Regions[name].State != survival.Current || r.Regions[name].Displaced || active[name] != slotsOf(name)
 		})
 	})
-	s.awaitOutput("region status", true, "survives a region: yes")
 }
 
 func (s survivor) awaitSoleOwner(region string, l *load) {
@@ -165,11 +170,13 @@ func TestEachRegionDiesInTurnAndNobodyActs(t *testing.T) {
 	t.Parallel()
 	s := newSurvivor(t)
 	l := s.pay(2)
+	journalIsClosed := s.guardEastsJournal()
 	s.restartWith(surviveFlags...)
 	s.awaitProtected()
 
 	apps := s.openDTMApps()
-	s.broker["east"].kill() // West must not depend on Kafka to learn of the transfers.
+	journalIsClosed.Store(true) // West must learn of the transfers from the arbiter alone.
+	s.broker["east"].kill()
 	for _, app := range apps {
 		app.checkRefusals()
 		app.beginTransfers()
@@ -182,6 +189,7 @@ func TestEachRegionDiesInTurnAndNobodyActs(t *testing.T) {
 	}
 
 	s.members[0] = startChild(t, s.members[0].log, s.members[0].cmd.Path, s.members[0].cmd.Args[1:]...)
+	journalIsClosed.Store(false)
 	s.revive("east")
 	s.awaitProtected()
 	s.finish(l)

@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"strconv"
 	"strings"
 	"syscall"
 	"testing"
@@ -155,4 +156,26 @@ func TestAnIntermittentRegionLosesItsSlotsAndReplacesABrokenSurvivor(t *testing.
 	s.purse["west"] = startChild(t, s.purse["west"].log, s.purse["west"].cmd.Path, s.purse["west"].cmd.Args[1:]...)
 	s.region(0, "west is current, and serves its slots", "return", "west")
 	s.finish(l)
+}
+
+func TestTheTargetCompletesAnAutomaticMoveWhoseDriverHasDied(t *testing.T) {
+	t.Parallel()
+	s := newSurvivor(t)
+	s.restartWith(surviveFlags...)
+	s.awaitProtected()
+	l := s.pay(1)
+
+	// With this reason, the command stands in for a coordinator that drives an automatic move.
+	const half = movingSlots / 4
+	driver := s.tool(s.move("handover", "east", "west", "--batch", strconv.Itoa(half), "--pause", "10s", "--why=--survive region: a test")...)
+	s.await("the first batch has moved", func(_ survival.Roster, owners *slot.Map) bool { return activeSlots(owners)["west"] > slot.Count/2 })
+	driver.kill()
+	s.requireSlots("west", slot.Count/2+half)
+
+	s.await("the second batch has moved", func(_ survival.Roster, owners *slot.Map) bool {
+		return activeSlots(owners)["west"] == slot.Count/2+2*half
+	})
+	s.awaitOutput("region status", true, "survives a region: yes")
+	s.requireNoFailover()
+	l.end(time.Minute, nil)
 }

@@ -3,6 +3,9 @@ package engine
 import (
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
+	"strings"
 
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
@@ -17,6 +20,56 @@ type AdoptionStatus struct {
 	Running []int `json:"running,omitempty"`
 	// AtRisk lists the adopted slots whose at-risk policy has not been lifted.
 	AtRisk []int `json:"at_risk,omitempty"`
+	// Skipped names the databases that were not asked, because they are unusable.
+	Skipped []string `json:"skipped,omitempty"`
+	// AdoptedByOthers has the epoch of each slot in Failed that all other databases have adopted. AtRisk covers these slots too.
+	AdoptedByOthers map[int]slot.Epoch `json:"adopted_by_others,omitempty"`
+}
+
+// Without returns the status in which some databases do not count.
+func (s AdoptionStatus) Without(databases []string) AdoptionStatus {
+	if slices.ContainsFunc(s.Skipped, func(name string) bool { return !slices.Contains(databases, name) }) || len(s.AdoptedByOthers) == 0 {
+		return s
+	}
+	adopted, failed := maps.Clone(s.AdoptedByOthers), maps.Clone(s.Failed)
+	maps.Copy(adopted, s.Adopted)
+	for n := range s.AdoptedByOthers {
+		delete(failed, n)
+	}
+	s.Adopted, s.Failed = adopted, failed
+	return s
+}
+
+// SkippedError is the error of a Regions.Adopt that has not asked some databases.
+type SkippedError struct {
+	Databases []string
+	// Others is the error of the remaining ones, or nil.
+	Others error
+}
+
+func (e *SkippedError) Error() string {
+	return errors.Join(fmt.Errorf("the database of %s is unusable", strings.Join(e.Databases, " and ")), e.Others).Error()
+}
+
+// noteSkipped adds the slots that only the skipped databases lack. It returns those among them that previous does not have.
+func (s *AdoptionStatus) noteSkipped(moves []Move, skipped *SkippedError, losses map[int]bool, previous AdoptionStatus) (arrived []int) {
+	s.Skipped = slices.Compact(slices.Sorted(slices.Values(append(s.Skipped, skipped.Databases...))))
+	for _, m := range moves {
+		if adoptionFailure(skipped.Others, m.Slot) != nil {
+			continue
+		}
+		if s.AdoptedByOthers == nil {
+			s.AdoptedByOthers = map[int]slot.Epoch{}
+		}
+		s.AdoptedByOthers[m.Slot] = m.Owner.Epoch
+		if atLoss(m.Owner, losses) {
+			s.AtRisk = append(s.AtRisk, m.Slot)
+		}
+		if previous.AdoptedByOthers[m.Slot] != m.Owner.Epoch {
+			arrived = append(arrived, m.Slot)
+		}
+	}
+	return arrived
 }
 
 // AdoptionStatus returns the result of the last round of adoptions. Its maps are read-only.

@@ -358,7 +358,14 @@ func (r *Runner) adoptions(ctx context.Context) {
 					adopted = append(adopted, m.Slot)
 				}
 			}
+			skipped, hasSkipped := errors.AsType[*SkippedError](err)
+			if hasSkipped {
+				adopted = status.noteSkipped(part, skipped, losses, r.AdoptionStatus())
+			}
 			r.WakeCalls(adopted)
+			if isUnchanged := hasSkipped && skipped.Others == nil && len(adopted) == 0; isUnchanged {
+				continue
+			}
 			if err == nil {
 				r.cfg.Log.Info("accounts adopted", "slots", len(part), "first", part[0].Slot)
 			} else if ctx.Err() == nil {

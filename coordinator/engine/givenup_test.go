@@ -39,19 +39,19 @@ func (w *world) failOverToWest(t *testing.T, n int) {
 	}
 }
 
-func TestHundredsOfSlotsAreHandedBackAFewAtATime(t *testing.T) {
+func TestSlotsAreHandedBackOneRequestFullAtATime(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld("east", "west")
 		east := w.places["east"]
 		_, stop := east.join(t, newDesk())
 		stop()
-		for n := 0; n < 400; n += 2 {
+		for n := 0; n < 800; n += 2 {
 			w.failOverToWest(t, n)
 		}
 		var running, excess, done atomic.Int32
 		east.cutting = func() {
-			if running.Add(1) > 32 {
+			if running.Add(1) > 256 {
 				excess.Add(1)
 			}
 			time.Sleep(50 * time.Millisecond)
@@ -63,8 +63,8 @@ func TestHundredsOfSlotsAreHandedBackAFewAtATime(t *testing.T) {
 			left, _ := restarted.Returning()
 			return left == 0
 		})
-		if done.Load() < 200 || excess.Load() > 0 {
-			t.Errorf("%d of %d cuts of the journal were over the limit", excess.Load(), done.Load())
+		if done.Load() < 400 || excess.Load() > 0 {
+			t.Errorf("%d of %d hand-backs were over the limit", excess.Load(), done.Load())
 		}
 	})
 }

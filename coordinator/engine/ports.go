@@ -306,6 +306,8 @@ type CallResult struct {
 	Unanswered bool          // the call is Unknown because no answer has arrived
 	NotHome    bool          // the participant has deferred the call, because it is not the account's home
 	Report     txn.Report    // of a try that was Done or Refused
+	// HeldAccount is the header Lockstep-Held-Account of a refusal, or "".
+	HeldAccount string
 }
 
 // Invoker calls branches. Start returns at once; done is called exactly once per call, from any goroutine, also when

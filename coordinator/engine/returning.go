@@ -68,14 +68,14 @@ func (r *Runner) handBack(ctx context.Context, m Move, seal *slot.Seal) {
 }
 
 const (
-	// handBacksAtOnce leaves the journal room for replication, which a recovery also waits for.
-	handBacksAtOnce = 32
-	// settlementsAtOnce is higher, because the last step of a hand-back mostly waits for the arbiter.
+	// handBacksAtOnce fills one request to a participant. Regions.Cut limits its own work in the journal.
+	handBacksAtOnce = 256
+	// settlementsAtOnce bounds the last step of a hand-back, which mostly waits for the arbiter.
 	settlementsAtOnce = 128
 )
 
-// errOwnerChanged means that a hand-back has stopped. The next comparison with the ownership starts another if one is needed.
-var errOwnerChanged = errors.New("the slot's ownership has changed")
+// ErrOwnerChanged means that a hand-back has stopped. The next comparison with the ownership starts another if one is needed.
+var ErrOwnerChanged = errors.New("the slot's ownership has changed")
 
 // inTurn runs a step of a hand-back once turns has room. The step must not wait for a transaction.
 func (r *Runner) inTurn(ctx context.Context, turns chan struct{}, m Move, step func() error) error {
@@ -89,7 +89,7 @@ func (r *Runner) inTurn(ctx context.Context, turns chan struct{}, m Move, step f
 		return ctx.Err()
 	}
 	if owner, _ := r.owner(m.Slot); !owner.Equal(m.Owner) {
-		return errOwnerChanged
+		return ErrOwnerChanged
 	}
 	return step()
 }
@@ -99,7 +99,7 @@ func (r *Runner) reportHandBack(ctx context.Context, m Move, seal *slot.Seal, er
 	switch {
 	case err == nil:
 		r.cfg.Log.Info("recovery of a failed-over slot is complete", "slot", m.Slot, "epoch", seal.Epoch, "owner", m.Owner.Region)
-	case ctx.Err() == nil && !errors.Is(err, errOwnerChanged):
+	case ctx.Err() == nil && !errors.Is(err, ErrOwnerChanged):
 		if !errors.Is(err, ErrDiverged) {
 			r.cfg.Log.Warn("recovery of a failed-over slot is incomplete; retrying", "slot", m.Slot, "err", err)
 		}

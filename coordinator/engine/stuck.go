@@ -41,7 +41,7 @@ type StuckSummary struct {
 	// UnsettledSinceMillis is the earliest decision that still has a pending confirm or cancel, stuck or not. It is 0 without one.
 	UnsettledSinceMillis int64 `json:"unsettled_since_ms,omitempty"`
 	// In Slots slots, every TCC commit that was decided before FinishedToMillis has finished, including its messages.
-	// Replicas post a commit only then. An older release reports neither field.
+	// Only then are replicas sure to post it. An older release reports neither field.
 	Slots            int   `json:"slots,omitempty"`
 	FinishedToMillis int64 `json:"finished_to_ms,omitempty"`
 }

@@ -297,6 +297,7 @@ func (v *Invoker) judgeMember(d *destination, res *engine.CallResult, a *batchpb
 	case http.StatusConflict:
 		res.Outcome, res.Text = txn.Refused, message
 		res.Report.Cause = a.GetCause()
+		res.HeldAccount = a.GetHeldAccount()
 	case http.StatusTooEarly:
 		res.Outcome, res.Text = txn.Ongoing, message
 	case statusStale:

@@ -89,6 +89,9 @@ func (v *Invoker) callGRPC(ctx context.Context, c *engine.Call, res *engine.Call
 			kv = append(kv, k, val)
 		}
 	}
+	if key := idempotencyKey(c); key != "" {
+		kv = append(kv, strings.ToLower(headerIdempotencyKey), key)
+	}
 	kv = append(kv, "dtm-gid", string(c.Gid), "dtm-trans_type", c.Mode.String(), "dtm-branch_id", string(c.Branch), "dtm-op", c.OpWord, "dtm-dtm", "")
 	fence(c, func(k, val string) { kv = append(kv, strings.ToLower(k), val) })
 	for _, r := range c.Results {
@@ -122,6 +125,9 @@ func (v *Invoker) callGRPC(ctx context.Context, c *engine.Call, res *engine.Call
 	res.Outcome, res.Text = judgeGRPC(err)
 	if cause := header.Get(protocol.CauseHeader); res.Outcome == txn.Refused && len(cause) > 0 {
 		res.Report.Cause = cause[0]
+	}
+	if account := header.Get(protocol.HeldAccountHeader); res.Outcome == txn.Refused && len(account) > 0 {
+		res.HeldAccount = account[0]
 	}
 	res.Rejected = status.Code(err) == codes.InvalidArgument && v.rejects(c, http.StatusBadRequest)
 	requireFencing(res, func() string { return "gRPC " + status.Code(err).String() }, func() bool { return len(offer) > 0 })

@@ -14,6 +14,8 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/grpc"
+
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/branch"
@@ -46,7 +48,17 @@ func guardedParticipant(t *testing.T) (https, grpcs string, coordinator *tls.Con
 	ended := make(chan error, 2)
 	go func() { ended <- web.ServeTLS(a, "", "") }()
 	go func() { ended <- rpc.Serve(b) }()
-	t.Cleanup(func() { rpc.Stop(); must(web.Close()); <-ended; <-ended })
+	t.Cleanup(func() {
+		rpc.Stop()
+		must(web.Close())
+		for range cap(ended) {
+			err := <-ended
+			isStopped := errors.Is(err, http.ErrServerClosed) || errors.Is(err, grpc.ErrServerStopped)
+			if !isStopped {
+				must(err)
+			}
+		}
+	})
 	coordinator = &tls.Config{RootCAs: x509.NewCertPool(), Certificates: []tls.Certificate{issued.Pair}}
 	coordinator.RootCAs.AppendCertsFromPEM(both)
 	return "https://" + a.Addr().String(), grpcsScheme + b.Addr().String(), coordinator

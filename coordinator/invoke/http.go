@@ -51,15 +51,19 @@ func (v *Invoker) callHTTP(ctx context.Context, c *engine.Call, res *engine.Call
 	if err != nil {
 		return err
 	}
-	if v.native(c) && a.status == http.StatusOK {
+	switch {
+	case v.isAccepted(c, a.status):
+		res.Outcome = txn.Done
+	case v.native(c) && a.status == http.StatusOK:
 		res.Outcome, res.Text = judgeNative(c.Op, a)
-	} else {
+	default:
 		res.Outcome, res.Text = judge(a.status, a.body)
 	}
 	res.Rejected = v.rejects(c, a.status)
 	noteReport(res, a.header.Get(protocol.ChangesHeader))
 	if res.Outcome == txn.Refused {
 		res.Report.Cause = a.header.Get(protocol.CauseHeader)
+		res.HeldAccount = a.header.Get(protocol.HeldAccountHeader)
 	}
 	requireFencing(res, a.code, a.fromLockstep)
 	if res.Outcome == txn.Done && c.WantResult {

@@ -57,6 +57,9 @@ func branchHeader(c *engine.Call, withClientHeaders bool) http.Header {
 	if contentType := header.Get("Content-Type"); header.Get("Accept") == "" && strings.Contains(contentType, "json") {
 		header.Set("Accept", contentType)
 	}
+	if key := idempotencyKey(c); key != "" {
+		header.Set(headerIdempotencyKey, key)
+	}
 	fence(c, header.Set)
 	return header
 }

@@ -15,7 +15,7 @@ func (s *Server) accountReader() *accountread.Server {
 	}
 	p := s.regions.place
 	return &accountread.Server{Owners: p.Owners, Participants: p.Registry().Table, RegionName: p.RegionName, HTTP: s.regions.http, MayRead: s.mayReadAccounts, Count: s.countRead,
-		ConfirmOwners: p.ConfirmOwners, MayBeDeposed: s.mayBeDeposed, Heard: p.Heard, MoveWait: accountread.MoveWait}
+		ConfirmOwners: p.ConfirmOwners, MayBeDeposed: s.mayBeDeposed, Heard: p.Heard, MoveWait: accountread.MoveWait, Do: s.runner.Do}
 }
 
 // mayReadAccounts admits an application only if the participant lists its tenant by name.

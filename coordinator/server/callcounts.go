@@ -211,6 +211,7 @@ func (p *partCounter) observe() ([]survival.Part, map[string]int) {
 	for i, part := range parts {
 		if cause, isProbed := p.causes.Load(callcount.Key{Kind: part.Kind, Region: part.Region, Name: part.Name}); isProbed {
 			parts[i].Cause = cause.(survival.Cause)
+			parts[i].Spared = ownDatabases{p.s}.isSpared(part.Name)
 		}
 	}
 	if p.s.regions.mayBeOutdated.Load() {

@@ -76,13 +76,14 @@ func probeJournal(ctx context.Context, db *journal.Journal) error {
 func (s *Server) unready() string {
 	// All coordinators share the journal's databases, so one failed database must not take them out of the load balancer.
 	hasJournal := slices.ContainsFunc(s.monitors, func(m monitor) bool { return m.database != nil && m.Err(readyGrace) == nil })
+	needsKafka := !s.cfg.ReadyWithoutKafka && !s.isProtected()
 	for _, m := range s.monitors {
-		isOptional := m.database != nil && hasJournal || m.target.Kind == health.Kafka && s.cfg.ReadyWithoutKafka
+		isOptional := m.database != nil && hasJournal || m.target.Kind == health.Kafka && !needsKafka
 		err := m.Err(readyGrace)
 		if isOptional || err == nil {
 			continue
 		}
-		// A load balancer has no better choice than the last serving region, which can commit for a while without its journal or Kafka.
+		// A load balancer has no better choice than the last serving region, which can commit for a while without its journal.
 		if m.target.Kind == health.Etcd || errors.Is(err, health.ErrStarting) || !s.isLastRegion() {
 			return m.Name + " does not accept writes; see the log or run lockstep doctor"
 		}

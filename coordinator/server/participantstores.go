@@ -32,7 +32,7 @@ func (s *Server) openParticipantStores(ctx context.Context) (err error) {
 	case r != nil:
 		with = participantstore.Dependencies{
 			Deployment: r.identity.ID, Regions: r.addresses, Table: r.place.Registry().Table, Changed: r.place.Registry().Changed,
-			Arbiter: r.arbiter, Admin: r.admin, Participants: r.http, Serving: r.serving,
+			Arbiter: r.arbiter, Admin: r.admin, Participants: r.http, Serving: r.serving, Owners: r.place.Owners,
 		}
 	case len(s.cfg.ParticipantDatabases) == 0:
 		return nil

@@ -77,6 +77,8 @@ type regions struct {
 	// mayBeOutdated means that it has failed.
 	mayBeOutdated atomic.Bool
 	parts         *partCounter
+	// downDatabases names the replicated databases that the watcher's last probe has found down.
+	downDatabases atomic.Pointer[[]string]
 }
 
 // openRegions reads the regions file and asks the arbiter who this region is.
@@ -115,7 +117,7 @@ func (s *Server) openRegions(ctx context.Context) (err error) {
 	s.regions.admin = s.peerClient()
 	s.regions.place, err = place.New(ctx, s.regions.takeover.WithCallbacks(place.Config{
 		Self: c.Region, Topology: f, Arbiter: s.regions.arbiter, Forward: forwarder{s}, HTTP: s.regions.http, Dial: dial.Dialer{}.DialContext, Log: s.log,
-		WatchDelivery: parts.watchDelivery, AllAdoptLive: s.allAdoptLive, SkipCommitChecks: c.SkipCommitChecks, Survive: c.SurvivesRegion(), OutcomesLast: c.KeepOutcomes / 2, RoundEnded: tasks.RoundEnded,
+		Databases: ownDatabases{s}, WatchDelivery: parts.watchDelivery, AllAdoptLive: s.allAdoptLive, SkipCommitChecks: c.SkipCommitChecks, Survive: c.SurvivesRegion(), OutcomesLast: c.KeepOutcomes / 2, RoundEnded: tasks.RoundEnded,
 	}))
 	if err == nil {
 		s.regions.identity, err = s.regions.arbiter.Identity(ctx)
@@ -208,10 +210,11 @@ func (s *Server) buildRegions() error {
 	r.applier = applier.New(applier.Config{
 		Self: s.cfg.Region, Journal: polledJournal{s.journal.Merged(), s.databases}, Invoker: s.tracer.Calls(s.invoker), Table: r.place.Registry().Table, Owners: r.place.Owners,
 		Ends:    func(each func(origin, slot int, seq uint64)) { r.replica.Ends(each) },
-		Applies: s.applies, RoundEnded: tasks.RoundEnded, Log: s.log,
+		Applies: s.applies, Skips: ownDatabases{s}.skipsEffects, RoundEnded: tasks.RoundEnded, Log: s.log,
 	})
 	cfg.Durable, cfg.Cut, cfg.Advanced = r.applier.Told, r.applier.Back, r.applier.Wake
 	cfg.RoundEnded = tasks.RoundEnded
+	cfg.KafkaIsOptional = s.cfg.SurvivesRegion()
 	cfg.KnownSeals = s.knownSeals(r.identity.ID, r.place.Deployment)
 	cfg.RecordFormat = func() int { return commonRecordFormat(s.runner.View()) }
 	r.replica, err = replica.New(cfg)
@@ -250,7 +253,7 @@ func (s *Server) mountRegions(mux *http.ServeMux) {
 	s.mountMoves(mux)
 	s.mountSettlement(mux)
 	held := records{s.regionStore(), s.journal}
-	(&reconcile.Served{Journal: s.journal, Index: r.place.Index(), Keeps: s.cfg.KeepOutcomes, Bodies: s.cfg.KeepFinished, AwaitsScans: s.awaitsScans, Topic: r.replica, Live: held.live, LiveIn: held.liveIn, Audited: func(ctx context.Context, act string, err error, args ...any) {
+	(&reconcile.Served{Journal: s.journal, Index: r.place.Index(), Keeps: s.cfg.KeepOutcomes, Bodies: s.cfg.KeepFinished, AwaitsScans: s.awaitsScans, Topic: r.replica, TopicIsOptional: s.cfg.SurvivesRegion(), Live: held.live, LiveIn: held.liveIn, Audited: func(ctx context.Context, act string, err error, args ...any) {
 		admin.AuditOf(ctx, s.log, act, err, args...)
 	}}).Mount(mux)
 	mux.HandleFunc("GET "+witness.Path, s.serveStores)

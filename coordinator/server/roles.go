@@ -21,6 +21,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/internal/settlement"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/signin"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/storerecovery"
+	"github.com/lockstep-tx/lockstep/region/replica"
 )
 
 // applicationRoutes returns the HTTP paths and gRPC methods of the application role. Each checks the caller's tenant.
@@ -40,7 +41,7 @@ func applicationRoutes() map[string]bool {
 
 // unmaskedRoutes return stored records or topic URLs. They cannot be masked, because their callers verify or use the bytes.
 var unmaskedRoutes = []string{
-	"/v1/drift/row", "/v1/drift/finished", "/v1/region/events", "/v1/region/divergence", settlement.PostingsPath, storerecovery.OpenPath, seed.StatePath, seed.RowsPath,
+	"/v1/drift/row", "/v1/drift/finished", "/v1/region/events", replica.NextEventsPath, "/v1/region/divergence", settlement.PostingsPath, storerecovery.OpenPath, seed.StatePath, seed.RowsPath,
 	dtmwire.Prefix + "/scanKV", dtmwire.Prefix + "/queryKV",
 }
 

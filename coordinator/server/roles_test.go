@@ -38,7 +38,7 @@ var admitted = map[string]string{
 	"operator admin": `POST:forceStop GET:resetCronTime POST:resetNextCronTime GET:subscribe GET:unsubscribe DELETE:topic/{name} GET:scanKV GET:queryKV
 		Dtm/Subscribe Dtm/Unsubscribe Dtm/DeleteTopic
 		POST:/v1/region/participant-stores GET:/v1/region/participant-stores/open POST:/v1/region/participant-stores/recover
-		GET:/v1/drift/row GET:/v1/drift/finished GET:/v1/region/events GET:/v1/region/seed/state GET:/v1/region/seed/rows GET:/v1/region/divergence GET:/v1/region/divergence/postings
+		GET:/v1/drift/row GET:/v1/drift/finished GET:/v1/region/events GET:/v1/region/events/next GET:/v1/region/seed/state GET:/v1/region/seed/rows GET:/v1/region/divergence GET:/v1/region/divergence/postings
 		POST:/v1/authorize POST:/v1/journal/loss POST:/v1/transaction/retry POST:/v1/transaction/stop POST:/v1/transaction/resolve
 		POST:/v1/region/reached POST:/v1/region/canary POST:/v1/region/unstop POST:/v1/region/give-up POST:/v1/region/seed POST:/v1/region/freeze POST:/v1/region/divergence/settle
 		POST:/v1/region/divergence/postings POST:/v1/region/divergence/replicated POST:/v1/region/divergence/overrule POST:/v1/region/divergence/waive

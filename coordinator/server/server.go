@@ -15,6 +15,7 @@ import (
 	"os"
 	"strconv"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -30,6 +31,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/dtmwire"
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/access"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/accountread"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/confinement"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/health"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/journalguard"
@@ -292,12 +294,14 @@ func (s *Server) build(ctx context.Context) error {
 		return err
 	}
 	s.planner = s.newPlanner()
+	tries := accountread.NewTries(s.tracer.Calls(s.invoker), sync.OnceValue(s.accountReader))
+	s.onClose(func() error { tries.Close(); return nil })
 	s.runner = engine.NewRunner(engine.Config{
 		Self: s.member, Limits: engine.Limits{LiveMax: c.LiveMax, UnsavedMax: c.UnsavedMax}, MemberTTL: c.MemberTtl, KeepFinished: c.KeepFinished,
 		Regions: s.beyond(), Log: s.log, Observer: countedCalls{s.observer(s.metrics), s},
 		JournalGuard: journalGuard, Shards: s.engineShards(), LossBound: lossBound{s}, WaitingCalls: s.invoker,
 		Defaults: engine.Defaults{Timeout: c.TimeoutToFail, RequestTimeout: c.RequestTimeout, RetryInterval: c.RetryInterval},
-	}, s.witnessedStore(), s.journal, s.planner.GuardTries(s.tracer.Calls(s.invoker)), s.peers, s.clock)
+	}, s.witnessedStore(), s.journal, s.planner.GuardTries(tries), s.peers, s.clock)
 	if err := s.buildRegions(); err != nil {
 		return err
 	}

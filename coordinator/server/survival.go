@@ -25,7 +25,7 @@ func (s *Server) newWatcher() *watcher.Watcher {
 		BudgetBytes: s.cfg.ArbiterBudgetMib << 20, KeepFor: s.cfg.KeepOutcomes / 2,
 		Arbiter: r.arbiter, Place: r.place, Probe: s.probeForReport, Observe: r.parts.observe, Ping: s.ping, Recovered: s.wakeCallsTo, Log: s.log,
 		Task: func() control.Unattended {
-			return s.controlService().Unattended(s.member.ID, s.prepareRegion, s.log)
+			return s.controlService().Unattended(s.member.ID, control.Hooks{Prepare: s.prepareRegion, CheckpointedIn: s.databases.CheckpointedIn, SetAside: s.databases.SetAside}, s.log)
 		}}
 	return w.Prepared()
 }
@@ -73,6 +73,15 @@ func hasMostSlots(region string, homeOf func(n int) string) bool {
 // isLastRegion reports whether no other region has slots under --survive region.
 func (s *Server) isLastRegion() bool {
 	return s.regions != nil && s.regions.place.Owners() != nil && s.usesSurvival() && countSlots(s.cfg.Region, s.homeOf) == slot.Count
+}
+
+// isProtected reports whether every region runs with --survive region. This process's flag does not show that during a rollout.
+func (s *Server) isProtected() bool {
+	if !s.cfg.SurvivesRegion() || s.regions == nil {
+		return false
+	}
+	owners := s.regions.place.Owners()
+	return owners != nil && survival.AnyStrict(owners)
 }
 
 func countSlots(region string, homeOf func(n int) string) (own int) {
@@ -217,5 +226,13 @@ func (s *Server) failingService(ctx context.Context) (name string, isLacking boo
 	}
 	components, _ := s.probeComponents(ctx)
 	s.regions.lacksMember.Store(slices.ContainsFunc(components, func(c health.Component) bool { return c.Kind == health.ArbiterMember && !c.Up }))
+	var down []string
+	for _, c := range components {
+		if control.FailingService(table, []health.Component{c}) != "" {
+			down = append(down, c.Name)
+		}
+	}
+	s.regions.downDatabases.Store(&down)
+	components = slices.DeleteFunc(components, func(c health.Component) bool { return ownDatabases{s}.isSpared(c.Name) })
 	return control.FailingService(table, components), control.LacksService(table, components)
 }

@@ -70,6 +70,7 @@ func (s *Server) backgroundTasks(serving context.Context, stopEngine func()) (ta
 
 	add("replication", r.replica.Run)
 	loop("applier", r.applier.Run)
+	loop("unfinished-commits", s.unfinishedPoster().Run)
 	loop("account-definitions", func(ctx context.Context) { r.place.RelayDefinitions(ctx, func() bool { return s.mine(0) }) })
 	loop("unreplicated-age", r.unreplicated.Run)
 	withoutRounds("seed", tasks.Loop(r.seed.Run))

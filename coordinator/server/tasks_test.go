@@ -12,7 +12,7 @@ func TestBackgroundTasksReportTheirLastSuccess(t *testing.T) {
 	t.Parallel()
 	s := survive(t, func(int) string { return "west" })
 	var status RegionStatus
-	for _, task := range strings.Fields(`confinement probe-etcd slot-owners membership store-witness replication applier unreplicated-age paths
+	for _, task := range strings.Fields(`confinement probe-etcd slot-owners membership store-witness replication applier unfinished-commits unreplicated-age paths
 		connections file-descriptors reserved-funds find-doubts prove-commits mark-altered abort-unbegun forget-decisions`) {
 		eventually(t, task+" has completed a round", func() bool {
 			code, _, body := ask(t, web(t, nil), "GET", "http://"+s.addr.Admin+"/v1/region/status", "", "")

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
@@ -37,15 +36,25 @@ func migrateBlocks(ctx context.Context, db *sql.DB, d dialect, kind Dialect) err
 
 // Block stores a block. tx must hold the slot's exclusive lock, as in Fenced and Adopt.
 func (b *Barrier) Block(ctx context.Context, tx *sql.Tx, block Block) error {
-	cause := strings.ReplaceAll(strings.ToValidUTF8(fmt.Sprintf("%.600s", block.Cause), "?"), "\x00", "?")
-	_, err := tx.ExecContext(ctx, b.insertNew("blocked (slot, account, gid, branch_id, is_hold, cause)", b.tuples(1, 6)), block.Slot, block.Account, block.Gid, block.Branch, block.Hold, cause)
-	b.blockCache.Store(nil)
+	defer b.blockCache.Store(nil)
+	cause, branch := storedCause(block.Cause), b.storedBranch(block)
+	result, err := tx.ExecContext(ctx, b.insertNew("blocked (slot, account, gid, branch_id, is_hold, cause)", b.tuples(1, 6)), block.Slot, block.Account, block.Gid, branch, block.Hold, b.tagged(cause))
+	if err != nil {
+		return err
+	}
+	if inserted, err := result.RowsAffected(); err != nil || inserted > 0 || block.Gid == "" {
+		return err
+	}
+	// If another participant has stored this branch's block, it must now bind both.
+	arg := b.dialect.arg
+	key := "slot = " + arg(2) + " AND account = " + arg(3) + " AND gid = " + arg(4) + " AND branch_id = " + arg(5)
+	_, err = tx.ExecContext(ctx, "UPDATE "+b.beside("blocked")+" SET cause = "+arg(1)+" WHERE "+key+" AND "+b.hasOtherTag(), cause, block.Slot, block.Account, block.Gid, branch)
 	return err
 }
 
-// Unblock removes an account's block that has no branch.
+// Unblock removes an account's blocks that have no branch.
 func (b *Barrier) Unblock(ctx context.Context, tx *sql.Tx, account string) error {
-	_, err := tx.ExecContext(ctx, "DELETE FROM "+b.beside("blocked")+" WHERE gid = '' AND account = "+b.dialect.arg(1), account)
+	_, err := tx.ExecContext(ctx, "DELETE FROM "+b.beside("blocked")+" WHERE gid = '' AND account = "+b.dialect.arg(1)+" AND "+b.bindsOwner(), account)
 	return err
 }
 
@@ -148,6 +157,15 @@ func (b *Barrier) IsBlocked(ctx context.Context, tx *sql.Tx, account string) (bo
 
 // AreBlocked is IsBlocked for each of some accounts, with one query.
 func (b *Barrier) AreBlocked(ctx context.Context, tx *sql.Tx, accounts []string) (map[string]bool, error) {
+	return b.haveBlock(ctx, tx, accounts, func(Block) bool { return true })
+}
+
+// AreDamaged is AreBlocked for the blocks that stop every try and read.
+func (b *Barrier) AreDamaged(ctx context.Context, tx *sql.Tx, accounts []string) (map[string]bool, error) {
+	return b.haveBlock(ctx, tx, accounts, func(block Block) bool { return history.IsDamageBlock(block.Cause) })
+}
+
+func (b *Barrier) haveBlock(ctx context.Context, tx *sql.Tx, accounts []string, counts func(Block) bool) (map[string]bool, error) {
 	slots := make([]int, len(accounts))
 	for i, account := range accounts {
 		slots[i] = SlotOf(account)
@@ -155,7 +173,9 @@ func (b *Barrier) AreBlocked(ctx context.Context, tx *sql.Tx, accounts []string)
 	bySlot, err := b.blocksOfSlots(ctx, tx, slots)
 	blocked := map[string]bool{}
 	for i, account := range accounts {
-		blocked[account] = slices.ContainsFunc(bySlot[slots[i]], func(block Block) bool { return block.Account == account || block.Account == "" })
+		blocked[account] = slices.ContainsFunc(bySlot[slots[i]], func(block Block) bool {
+			return (block.Account == account || block.Account == "") && counts(block)
+		})
 	}
 	return blocked, err
 }
@@ -220,11 +240,13 @@ func (b *Barrier) blockEndedArgs() []any {
 }
 
 func (b *Barrier) blocksQuery(placeholder, and string) string {
-	return "SELECT slot, account, min(gid), min(cause) FROM " + b.beside("blocked") + " WHERE NOT " + b.blockEnded(placeholder) + and + " GROUP BY slot, account ORDER BY account, slot"
+	const cause = "coalesce(min(CASE WHEN gid = '' AND branch_id LIKE '%" + damagedSuffix + "' THEN cause END), min(cause))"
+	return "SELECT slot, account, min(gid), " + cause + " FROM " + b.beside("blocked") + " WHERE " + b.bindsOwner() + " AND NOT " + b.blockEnded(placeholder) + and + " GROUP BY slot, account ORDER BY account, slot"
 }
 
 func scanBlock(rows *sql.Rows) (block Block, err error) {
 	err = rows.Scan(&block.Slot, &block.Account, &block.Gid, &block.Cause)
+	block.Cause = untagged(block.Cause)
 	return block, err
 }
 

@@ -13,6 +13,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/internal/sqlformat"
+	"github.com/lockstep-tx/lockstep/region/history"
 	"github.com/lockstep-tx/lockstep/region/protocol"
 	"github.com/lockstep-tx/lockstep/region/rowdiff"
 )
@@ -182,6 +183,11 @@ func (p *Participant) repair(w http.ResponseWriter, r *http.Request) error {
 		return sqlformat.Restore(r.Context(), p.barrier.DB())
 	case "reset":
 		return p.barrier.ResetFences(r.Context(), in.Slots)
+	case "isolate": // An older release would store the marker, but stop only debits.
+		if _, ok := p.movable.(damageAware); !ok || in.Gid != "" || !history.IsDamageBlock(in.Cause) {
+			return fmt.Errorf("%w: only a replicated account can be isolated, with the cause of a damaged one and no branch", barrier.ErrInvalid)
+		}
+		fallthrough
 	case "block":
 		if err := barrier.CheckID("account", in.Account, 255); err != nil {
 			return err
@@ -197,5 +203,5 @@ func (p *Participant) repair(w http.ResponseWriter, r *http.Request) error {
 			return p.barrier.TrackHold(ctx, tx, in.BranchKey, in.Account)
 		})
 	}
-	return fmt.Errorf("%w: do: %q is not fence, format, reset, block, unblock or track", barrier.ErrInvalid, in.Do)
+	return fmt.Errorf("%w: do: %q is not fence, format, reset, block, isolate, unblock or track", barrier.ErrInvalid, in.Do)
 }

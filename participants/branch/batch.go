@@ -162,6 +162,7 @@ func answerOf(err error) *batchpb.BranchAnswer {
 		return &batchpb.BranchAnswer{Status: http.StatusOK}
 	}
 	a := &batchpb.BranchAnswer{Status: uint32(Status(err)), Message: strings.ToValidUTF8(err.Error(), "?"), Cause: strings.ToValidUTF8(barrier.CauseOf(err), "?")}
+	a.HeldAccount = heldAccountOf(err)
 	if errors.Is(err, errNoBranch) {
 		a.Status = http.StatusNotFound
 	}

@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
+	"github.com/lockstep-tx/lockstep/region/history"
 	"github.com/lockstep-tx/lockstep/region/protocol"
 )
 
@@ -42,7 +43,7 @@ func (p *Participant) legsOf(name string, payload []byte) []Held {
 }
 
 // checkBlocks defers a try or action that debits a blocked account. A refusal could abort the retry of a committed payment.
-// Credits pass, because the missing effect may be a debit that needs them.
+// Credits pass, because the missing effect may be a debit that needs them. A damaged account may also lack a freeze, so it takes none.
 func (p *Participant) checkBlocks(ctx context.Context, tx *sql.Tx, name string, call *barrier.Call, payload []byte) error {
 	if !p.canBeBlocked(call) {
 		return nil
@@ -77,7 +78,7 @@ func (p *Participant) blockedBy(blocks []barrier.Block, name string, payload []b
 	}
 	for _, leg := range p.legsOf(name, payload) {
 		for _, block := range blocks {
-			if leg.Debit && (leg.Account == block.Account || leg.Account == "" || block.Account == "") {
+			if isStopped := leg.Debit || history.IsDamageBlock(block.Cause); isStopped && (leg.Account == block.Account || leg.Account == "" || block.Account == "") {
 				// The cause is omitted: it may quote a FAILURE answer, which DTM's clients would take for this call's result.
 				return fmt.Errorf("%w: account_blocked: account %q is incomplete in this region; see lockstep region status", barrier.ErrOngoing, block.Account)
 			}
@@ -86,10 +87,22 @@ func (p *Participant) blockedBy(blocks []barrier.Block, name string, payload []b
 	return nil
 }
 
+// damageAware is a Movable whose reads obey a block with history.DamagedAtRejoin.
+type damageAware interface{ HidesDamagedAccounts() }
+
+// rowWaiter is a Movable whose accounts stay usable while the database rejects their rows.
+type rowWaiter interface {
+	WaitingRows(context.Context) ([]barrier.Block, error)
+}
+
 func (p *Participant) mountBlocks(mux *http.ServeMux) {
 	mux.HandleFunc("GET "+protocol.Blocks, func(w http.ResponseWriter, r *http.Request) {
 		blocks, err := p.barrier.Blocks(r.Context())
-		p.answer(w, "blocks", map[string]any{"accounts": blocks}, err)
+		answer := map[string]any{"accounts": blocks}
+		if books, ok := p.movable.(rowWaiter); ok && err == nil {
+			answer["waiting"], err = books.WaitingRows(r.Context())
+		}
+		p.answer(w, "blocks", answer, err)
 	})
 	mux.HandleFunc("GET "+protocol.Unusable, func(w http.ResponseWriter, r *http.Request) {
 		list, err := p.unusable(r.Context(), r.URL.Query()["slot"], r.URL.Query().Get("only"), r.URL.Query().Has("sample"))

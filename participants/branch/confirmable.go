@@ -8,9 +8,6 @@ import (
 	"net/http"
 	"slices"
 
-	"google.golang.org/protobuf/encoding/protojson"
-	"google.golang.org/protobuf/proto"
-
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/region/protocol"
 )
@@ -21,8 +18,8 @@ import (
 type holdKeeper interface {
 	// Confirmable answers a query whose branches are all served. It leaves out the changes.
 	Confirmable(ctx context.Context, query protocol.CommitQuery, names []string) (protocol.CommitAnswer, error)
-	// CheckRepeatedTry fails if the branch is held for another request.
-	CheckRepeatedTry(ctx context.Context, name string, k barrier.BranchKey, payload []byte) error
+	// CheckRepeatedTry fails if the branch is held for another request. It takes the decoded payload.
+	CheckRepeatedTry(ctx context.Context, name string, k barrier.BranchKey, payload any) error
 	// ReleaseLostHold follows a cancel that the barrier has answered by itself. It fails if the branch may still be held.
 	ReleaseLostHold(ctx context.Context, name string, k barrier.BranchKey, payload []byte) error
 	// Changes returns nil if nothing is declared as conserved.
@@ -234,7 +231,7 @@ func (p *Participant) repeatCheck(j *job) func() error {
 	}
 	return func() error {
 		if comparesHold {
-			payload, err := j.jsonPayload()
+			payload, err := j.op.decode(j.payload, j.overGRPC)
 			if err != nil {
 				return fmt.Errorf("%w: payload: %w", barrier.ErrInvalid, err)
 			}
@@ -247,16 +244,4 @@ func (p *Participant) repeatCheck(j *job) func() error {
 		}
 		return nil
 	}
-}
-
-// jsonPayload returns the payload of a holdKeeper's job as a call over HTTP would have it.
-func (j *job) jsonPayload() ([]byte, error) {
-	if !j.overGRPC {
-		return j.payload, nil
-	}
-	decoded, err := j.op.decode(j.payload, true)
-	if message, isProtobuf := decoded.(proto.Message); isProtobuf && err == nil {
-		return protojson.Marshal(message)
-	}
-	return j.payload, err
 }

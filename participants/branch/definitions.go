@@ -31,14 +31,19 @@ type definitionPage struct {
 	Definitions []lifecycle.Definition `json:"definitions"`
 	Next        string                 `json:"next"`
 	Strict      int64                  `json:"strict,omitempty"`
+	// Rowless is the result of lifecycle.Store.Rowless.
+	Rowless []string `json:"rowless,omitempty"`
 }
 
-func pageOf(records []lifecycle.Record, err error) (definitionPage, error) {
+func pageOf(ctx context.Context, store *lifecycle.Store, records []lifecycle.Record) (_ definitionPage, err error) {
 	page := definitionPage{Version: format.Definitions.Version}
 	for _, record := range records {
 		if page.Next = record.Account; !record.Damaged {
 			page.Definitions = append(page.Definitions, record.Definition)
 		}
+	}
+	if store.Rowless != nil {
+		page.Rowless, err = store.Rowless(ctx, lifecycle.Accounts(page.Definitions))
 	}
 	return page, err
 }
@@ -101,7 +106,11 @@ func (p *Participant) mountDefinitions(mux *http.ServeMux) {
 		})
 	}
 	route("GET "+protocol.Definitions, func(r *http.Request, store *lifecycle.Store) (any, error) {
-		page, err := pageOf(p.outbox(r, store))
+		records, err := p.outbox(r, store)
+		if err != nil {
+			return nil, err
+		}
+		page, err := pageOf(r.Context(), store, records)
 		if err == nil && r.Context().Err() == nil { // A poll may end because its caller has left.
 			page.Strict, err = store.Strict(r.Context(), barrier.Reading(p.barrier.DB()))
 		}
@@ -118,7 +127,11 @@ func (p *Participant) mountDefinitions(mux *http.ServeMux) {
 		return struct{}{}, store.SetMode(r.Context(), p.barrier.DB(), in)
 	})
 	route("GET "+protocol.AllDefinitions, func(r *http.Request, store *lifecycle.Store) (any, error) {
-		return pageOf(store.Page(r.Context(), p.barrier.DB(), r.URL.Query().Get("after")))
+		records, err := store.Page(r.Context(), p.barrier.DB(), r.URL.Query().Get("after"))
+		if err != nil {
+			return nil, err
+		}
+		return pageOf(r.Context(), store, records)
 	})
 	route("POST "+protocol.Definitions, p.receiveDefinitions)
 	route("POST "+protocol.Delivered, func(r *http.Request, store *lifecycle.Store) (any, error) {
@@ -155,6 +168,9 @@ func (p *Participant) receiveDefinitions(r *http.Request, store *lifecycle.Store
 	}
 	if err != nil {
 		return nil, fmt.Errorf("%w: body: %w", barrier.ErrInvalid, err)
+	}
+	for i, d := range page.Definitions {
+		page.Definitions[i].IsRowless = slices.Contains(page.Rowless, d.Account)
 	}
 	var delivered []lifecycle.Definition
 	var refused []string

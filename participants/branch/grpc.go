@@ -107,7 +107,11 @@ func serveGRPC(ctx context.Context, h host, op string, raw []byte, f func(*barri
 	text := err.Error()
 	if code == codes.Aborted {
 		text = "FAILURE: " + text
-		if unsent := grpc.SetHeader(ctx, metadata.Pairs(protocol.CauseHeader, barrier.CauseOf(err))); unsent != nil {
+		header := metadata.Pairs(protocol.CauseHeader, barrier.CauseOf(err))
+		if account := heldAccountOf(err); account != "" {
+			header.Set(protocol.HeldAccountHeader, account)
+		}
+		if unsent := grpc.SetHeader(ctx, header); unsent != nil {
 			h.log().Warn("could not send the cause of a refusal", "gid", call.Gid, "err", unsent)
 		}
 	}

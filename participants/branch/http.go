@@ -76,6 +76,9 @@ func handler(log *slog.Logger, f func(context.Context, *barrier.Call, []byte) er
 		if cause := barrier.CauseOf(err); cause != "" {
 			w.Header().Set(protocol.CauseHeader, cause)
 		}
+		if account := heldAccountOf(err); account != "" {
+			w.Header().Set(protocol.HeldAccountHeader, account)
+		}
 		w.Header().Set("Content-Type", "application/json")
 		w.WriteHeader(status)
 		_ = json.NewEncoder(w).Encode(answer(status, err))

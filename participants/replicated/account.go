@@ -14,7 +14,7 @@ type account struct {
 	*batch
 	id string
 	// row is the state in the author's table, or "" if the row is missing. It equals Current unless it has drifted.
-	// Calls change both, so a difference remains until a drift scan reports it.
+	// Calls change both, so a difference remains until a drift scan reports it. excuseRows sets it for a row that need not match.
 	row string
 	// stored and storedRow are the record and the row as the batch read them.
 	stored    record
@@ -22,6 +22,9 @@ type account struct {
 	// shownRow is storedRow before it was completed. overwrites and needsExactRow are those of projection.Change.
 	shownRow                  string
 	overwrites, needsExactRow bool
+	// listing is read only if the row differs, or if isRetried, which means that the batch only writes the row again.
+	listing
+	isRetried bool
 	// isNew means that lockstep_account has no record of the account yet. changed means that the batch must write it.
 	isNew, changed bool
 	// holdsIntact means that the batch has found no pending entry lost.

@@ -132,7 +132,7 @@ func (s *store) adoptPage(ctx context.Context, tx *sql.Tx, state *adoptionState)
 			openings[id] = opening
 		}
 	}
-	failures, err := s.openRows(ctx, tx, openings, rows)
+	failures, err := s.openRows(ctx, tx, openings, rows, nil)
 	if err != nil {
 		return err
 	}

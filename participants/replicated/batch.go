@@ -46,6 +46,8 @@ type batch struct {
 	// incomplete marks the accounts that Table.RequireComplete forbids using.
 	incomplete map[string]bool
 	values     values
+	// rejected has the cause for each row that write has left out, wholly or in part.
+	rejected map[string]error
 	// probablyNew has the accounts for which haveEntries was announced.
 	probablyNew []string
 	// deferWrites lets a later statement report a failed write. A call that isAlone gets that error itself, and so learns of a locked row.
@@ -213,7 +215,7 @@ func (b *batch) run(ctx context.Context, t *task) error {
 	err := b.change(e.Account, func(a *account) error {
 		switch call.Op {
 		case barrier.OpTry:
-			return a.try(ctx, t.inquiry)
+			return a.withHolds(a.try(ctx, t.inquiry))
 		case barrier.OpConfirm:
 			return a.confirm(ctx, t.inquiry)
 		}
@@ -256,7 +258,7 @@ func (b *batch) loadFrom(ctx context.Context, ids []string, records map[string]s
 	if err := b.store.resolveFrom(ctx, b.tx, records, rows); err != nil {
 		return err
 	}
-	var missing []string
+	var missing, differing []string
 	for _, id := range ids {
 		a := &account{batch: b, id: id, record: records[id].record, isNew: isNew(id)}
 		if a.isNew {
@@ -276,6 +278,12 @@ func (b *batch) loadFrom(ctx context.Context, ids []string, records map[string]s
 		if a.row != a.Current { // It may differ only because the state's type has changed.
 			b.failures[id] = b.store.table.normalize(&a.Current)
 		}
+		if a.row != a.Current && !a.isNew {
+			differing = append(differing, id)
+		}
+	}
+	if err := b.excuseRows(ctx, differing); err != nil {
+		return err
 	}
 	return b.checkNew(ctx, missing)
 }
@@ -315,6 +323,7 @@ func (b *batch) checkNew(ctx context.Context, ids []string) error {
 // write stores the changed accounts and entries.
 func (b *batch) write(ctx context.Context) error {
 	var created, updated [][]any
+	var changed []*account
 	var rows []rowChange
 	digests, checkpoints := digestChanges{}, map[string]checkpoint{}
 	for _, id := range slices.Sorted(maps.Keys(b.accounts)) {
@@ -345,7 +354,8 @@ func (b *batch) write(ctx context.Context) error {
 		} else {
 			updated = append(updated, columns)
 		}
-		if a.row != a.storedRow {
+		changed = append(changed, a)
+		if a.writesRow() {
 			rows = append(rows, a.rowChange())
 		}
 	}
@@ -361,7 +371,7 @@ func (b *batch) write(ctx context.Context) error {
 	if err := b.store.records.Upsert(ctx, b.tx, updated); err != nil {
 		return err
 	}
-	if err := b.store.table.writeAll(ctx, b.tx, b.values, rows); err != nil {
+	if err := b.writeRows(ctx, changed, rows); err != nil {
 		return err
 	}
 	if err := b.writeEntries(ctx); err != nil {

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"sync"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
@@ -42,6 +43,8 @@ type summary struct {
 	// Row and Want are set if the author's row differs from the record. Row is "" if it is missing.
 	Row  string `json:"row,omitempty"`
 	Want string `json:"want,omitempty"`
+	// Waiting replaces them for a row that the database has rejected.
+	Waiting bool `json:"waiting,omitempty"`
 	// Differences has the wrong fields, by the kind of damage. It is empty for an intact account.
 	Differences map[string][]rowdiff.Difference `json:"differences,omitempty"`
 
@@ -190,6 +193,7 @@ func (s *store) compare(ctx context.Context, tx *sql.Tx, ids []string, records m
 		return err
 	}
 	explained := 0
+	readListings := sync.OnceValues(func() (map[string]listing, error) { return s.listings(ctx, tx, recorded) })
 	for _, id := range ids {
 		r, sum := records[id], sums[id]
 		if r.refers() { // The state is lost. The record still proves which postings a region must have to supply it.
@@ -225,7 +229,14 @@ func (s *store) compare(ctx context.Context, tx *sql.Tx, ids []string, records m
 			sum.EntriesDiffer = sum.Posted != r.Posted || sum.pending != r.Pending
 			sum.explainEntries(r.record)
 		}
-		if rows[id] != r.Current {
+		if rows[id] == r.Current || s.isDeleted(r.record, rows[id]) {
+			continue
+		}
+		listings, err := readListings()
+		if err != nil {
+			return err
+		}
+		if sum.Waiting = listings[id].waits; !sum.Waiting {
 			sum.Row = rows[id][:min(len(rows[id]), maxShownBytes)]
 			sum.Want = r.Current[:min(len(r.Current), maxShownBytes)]
 			if explained++; explained > maxExplained { // The scanner compares Row and Want instead.

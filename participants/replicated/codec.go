@@ -19,7 +19,8 @@ type table interface {
 	// readAll leaves out missing rows.
 	readAll(ctx context.Context, tx *sql.Tx, cache values, ids []string) (map[string]string, error)
 	announceRead(ctx context.Context, tx *sql.Tx, ids []string) error
-	writeAll(ctx context.Context, tx *sql.Tx, cache values, rows []rowChange) error
+	// writeAll returns the rejections of projection.Table.Write.
+	writeAll(ctx context.Context, tx *sql.Tx, cache values, rows []rowChange) (map[string]error, error)
 	// complete and opening are those of projection.Table.
 	complete(cache values, id, row, recorded string) (string, error)
 	opening(id, row string) (string, error)
@@ -111,10 +112,14 @@ func (t Table[S]) readStates(ctx context.Context, tx *sql.Tx, ids []string) (map
 	return states, nil
 }
 
-func (t Table[S]) writeAll(ctx context.Context, tx *sql.Tx, cache values, texts []rowChange) error {
+func (t Table[S]) writeAll(ctx context.Context, tx *sql.Tx, cache values, texts []rowChange) (map[string]error, error) {
 	if t.Projection != nil && len(texts) > 0 {
 		return t.writeProjected(ctx, tx, cache, texts)
 	}
+	return nil, t.writeStates(ctx, tx, cache, texts)
+}
+
+func (t Table[S]) writeStates(ctx context.Context, tx *sql.Tx, cache values, texts []rowChange) error {
 	rows := make([]Row[S], len(texts))
 	for i, text := range texts {
 		state, err := take[S](cache, text.State)

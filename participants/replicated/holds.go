@@ -164,9 +164,13 @@ func triedOtherwise(stored entry) string {
 }
 
 // CheckRepeatedTry serves package branch.
-func (s *store) CheckRepeatedTry(ctx context.Context, name string, k barrier.BranchKey, payload []byte) error {
-	want, err := s.wantedEntry(name, k, payload)
+func (s *store) CheckRepeatedTry(ctx context.Context, name string, k barrier.BranchKey, decoded any) error {
+	h, err := s.handler(name)
 	if err != nil {
+		return err
+	}
+	want := entry{Gid: k.Gid, Branch: k.Branch, Handler: name}
+	if want.Held, want.Payload, err = h.describe(decoded); err != nil {
 		return err
 	}
 	found, err := s.readAnswered(ctx, k, "")
@@ -227,9 +231,6 @@ func (a *account) requireCovered(hold, want entry) (err error) {
 		return err
 	}
 	released, isReserved, err := a.reservesSame(hold, want)
-	if err == nil && !isReserved {
-		isReserved, err = h.covers(hold.Payload, want.Payload)
-	}
 	if err != nil {
 		return err
 	}

@@ -18,7 +18,8 @@ const openAttempts = 5
 
 // migrateDefinitions sets up the replication of openings.
 func (s *store) migrateDefinitions(ctx context.Context) error {
-	s.definitions = &lifecycle.Store{Dialect: s.dialect, Prefix: "lockstep_", Participant: s.name, ReceiveAll: s.receiveOpenings, Withdrawn: s.withdrawnOpenings}
+	s.definitions = &lifecycle.Store{Dialect: s.dialect, Prefix: "lockstep_", Participant: s.name,
+		ReceiveAll: s.receiveOpenings, Withdrawn: s.withdrawnOpenings, Rowless: s.deletedRows}
 	return s.definitions.Migrate(ctx, s.barrier.DB())
 }
 
@@ -32,7 +33,7 @@ func (s *store) openEverywhere(ctx context.Context, id, opening string) error {
 	}
 	definition := lifecycle.Definition{Account: id, Revision: 1, Body: opening}
 	err := s.inOpeningTx(ctx, func(ctx context.Context, tx *sql.Tx) error {
-		failures, err := s.openAll(ctx, tx, map[string]string{id: opening})
+		failures, err := s.openAll(ctx, tx, map[string]string{id: opening}, nil)
 		if err := errors.Join(err, failures[id]); err != nil {
 			return err
 		}
@@ -57,6 +58,7 @@ func (s *store) inOpeningTx(ctx context.Context, work func(context.Context, *sql
 // receiveOpenings is lifecycle.Store.ReceiveAll.
 func (s *store) receiveOpenings(ctx context.Context, definitions []lifecycle.Definition) (failures map[string]error, err error) {
 	openings := map[string]string{}
+	received := map[string]lifecycle.Definition{}
 	invalid := map[string]error{}
 	var slots []int
 	for _, d := range definitions {
@@ -66,10 +68,11 @@ func (s *store) receiveOpenings(ctx context.Context, definitions []lifecycle.Def
 			continue
 		}
 		openings[d.Account] = d.Body
+		received[d.Account] = d
 		slots = append(slots, barrier.SlotOf(d.Account))
 	}
 	err = s.inOpeningTx(ctx, func(ctx context.Context, tx *sql.Tx) (err error) {
-		if failures, err = s.openAll(ctx, tx, openings); err != nil {
+		if failures, err = s.openAll(ctx, tx, openings, received); err != nil {
 			return err
 		}
 		var opened []lifecycle.Definition
@@ -86,6 +89,8 @@ func (s *store) receiveOpenings(ctx context.Context, definitions []lifecycle.Def
 		for id, failure := range failures {
 			if homes[barrier.SlotOf(id)] && errors.Is(failure, barrier.ErrRefused) {
 				failures[id] = fmt.Errorf("%w: %w", lifecycle.ErrHomeRefused, failure)
+			} else if errors.Is(failure, errDamaged) { // Like a conflict, it is left to drift repair. It says nothing against the opening.
+				failures[id] = fmt.Errorf("%w: %w", barrier.ErrRefused, failure)
 			}
 		}
 		return err
@@ -117,18 +122,19 @@ func (s *store) withdrawnOpenings(ctx context.Context, tx *sql.Tx, definitions [
 
 // openAll opens accounts with normalized states, and adopts the rows that have those states. A repeat changes nothing.
 // It returns the cause for each account that it could not open. After an error the transaction must be rolled back.
-func (s *store) openAll(ctx context.Context, tx *sql.Tx, openings map[string]string) (map[string]error, error) {
+// received has the openings that come from another region.
+func (s *store) openAll(ctx context.Context, tx *sql.Tx, openings map[string]string, received map[string]lifecycle.Definition) (map[string]error, error) {
 	ids := slices.Sorted(maps.Keys(openings))
 	// The rows are read first. A payment can change a row only after it has a record, which load then finds.
 	rows, err := s.table.readAll(ctx, tx, nil, ids)
 	if err != nil {
 		return nil, err
 	}
-	return s.openRows(ctx, tx, openings, rows)
+	return s.openRows(ctx, tx, openings, rows, received)
 }
 
 // openRows is openAll for a caller that has read the author's rows.
-func (s *store) openRows(ctx context.Context, tx *sql.Tx, openings, rows map[string]string) (map[string]error, error) {
+func (s *store) openRows(ctx context.Context, tx *sql.Tx, openings, rows map[string]string, received map[string]lifecycle.Definition) (map[string]error, error) {
 	ids := slices.Sorted(maps.Keys(openings))
 	b := s.newBatch(tx)
 	if err := b.load(ctx, ids, false); err != nil {
@@ -155,7 +161,7 @@ func (s *store) openRows(ctx context.Context, tx *sql.Tx, openings, rows map[str
 		return nil, err
 	}
 	maps.DeleteFunc(b.failures, func(_ string, failure error) bool { return failure == nil })
-	return b.failures, b.create(ctx, slices.DeleteFunc(fresh, func(id string) bool { return b.failures[id] != nil }))
+	return b.failures, b.create(ctx, slices.DeleteFunc(fresh, func(id string) bool { return b.failures[id] != nil }), received)
 }
 
 // checkOpening refuses an opening that differs from the account's first.
@@ -174,7 +180,7 @@ func (a *account) checkOpening(opening string) error {
 }
 
 // create writes new accounts, and reads back the rows that it has inserted.
-func (b *batch) create(ctx context.Context, ids []string) error {
+func (b *batch) create(ctx context.Context, ids []string, received map[string]lifecycle.Definition) error {
 	isRecovering := false // A row whose parent is missing must not keep a recovery from its records.
 	if b.store.projection != nil && len(ids) > 0 {
 		var err error
@@ -184,8 +190,14 @@ func (b *batch) create(ctx context.Context, ids []string) error {
 	}
 	var inserted []string
 	for _, id := range ids {
-		if b.accounts[id].storedRow == "" && !isRecovering {
-			b.accounts[id].needsExactRow = true
+		definition, isReceived := received[id]
+		switch a := b.accounts[id]; {
+		case a.storedRow != "":
+		case definition.IsRowless && b.store.projection != nil:
+			a.row = ""
+		case !isRecovering:
+			mayWait := isReceived && b.store.waiting != nil
+			a.needsExactRow = !mayWait
 			inserted = append(inserted, id)
 		}
 		if err := b.change(id, func(*account) error { return nil }); err != nil {
@@ -195,6 +207,7 @@ func (b *batch) create(ctx context.Context, ids []string) error {
 	if err := b.write(ctx); err != nil {
 		return err
 	}
+	inserted = slices.DeleteFunc(inserted, func(id string) bool { return b.rejected[id] != nil })
 	rows, err := b.store.table.readAll(ctx, b.tx, nil, inserted)
 	if err != nil {
 		return err

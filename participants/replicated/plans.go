@@ -124,7 +124,9 @@ func (a *account) replaceHold(ctx context.Context, call *barrier.Call, hold, rec
 	return nil
 }
 
-// reservesSame reports whether the account would be as it is now if the recorded payload had been tried instead of the hold's.
+// reservesSame reports whether the hold reserves everything for the recorded payload. That is so if the account would be as it is now
+// had that payload been tried instead, or if the branch's Covers says so. A try and its confirm must get the same answer here:
+// the confirm would otherwise be checked again, and a branch that has committed since could make it fail for ever.
 // released is its state without the hold, unless the effects differ or the payload has a plan.
 func (a *account) reservesSame(hold, recorded entry) (released string, isSame bool, _ error) {
 	if !hold.isFor(recorded) || plans.Has([]byte(recorded.Payload)) {
@@ -138,7 +140,11 @@ func (a *account) reservesSame(hold, recorded entry) (released string, isSame bo
 		return "", false, err
 	}
 	retried, err := h.run(a.values, released, recorded.Payload, barrier.OpTry)
-	return released, retried == a.Current, err
+	if err != nil || retried == a.Current {
+		return released, err == nil, err
+	}
+	isSame, err = h.covers(hold.Payload, recorded.Payload)
+	return released, isSame, err
 }
 
 func (a *account) checkReplacement(call *barrier.Call, recorded *entry) error {

@@ -41,7 +41,7 @@ func (t Table[S]) opening(id, row string) (string, error) {
 	return encode(state)
 }
 
-func (t Table[S]) writeProjected(ctx context.Context, tx *sql.Tx, cache values, texts []rowChange) error {
+func (t Table[S]) writeProjected(ctx context.Context, tx *sql.Tx, cache values, texts []rowChange) (map[string]error, error) {
 	changes := make([]projection.Change[S], len(texts))
 	for i, text := range texts {
 		var before, completed *S
@@ -54,7 +54,7 @@ func (t Table[S]) writeProjected(ctx context.Context, tx *sql.Tx, cache values, 
 			completed, err = take[S](cache, *text.Completed)
 		}
 		if err != nil {
-			return fmt.Errorf("decode account %q: %w", text.ID, err)
+			return nil, fmt.Errorf("decode account %q: %w", text.ID, err)
 		}
 		changes[i] = projection.Change[S]{ID: text.ID, State: *state, Before: before, Completed: completed, Overwrites: text.Overwrites, Exact: text.Exact}
 	}

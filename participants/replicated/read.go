@@ -7,10 +7,10 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"maps"
 	"strings"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
+	"github.com/lockstep-tx/lockstep/region/protocol"
 	"github.com/lockstep-tx/lockstep/region/sqlconn"
 	"github.com/lockstep-tx/lockstep/region/storecheck"
 )
@@ -36,7 +36,7 @@ type Reading[S any] struct {
 
 // ReadAll is Read for many accounts, by id. It reads them from one snapshot with a fixed number of statements.
 func (a *Accounts[S]) ReadAll(ctx context.Context, ids []string) (map[string]Reading[S], error) {
-	texts, err := a.store.readAll(ctx, ids)
+	texts, err := a.store.readAll(ctx, ids, false)
 	if err != nil {
 		return nil, err
 	}
@@ -52,31 +52,54 @@ func (a *Accounts[S]) ReadAll(ctx context.Context, ids []string) (map[string]Rea
 }
 
 // ReadHomes lets package branch serve the coordinator's Read.
-func (s *store) ReadHomes(ctx context.Context, ids []string) (map[string]json.RawMessage, error) {
-	texts, err := s.readAll(ctx, ids)
+func (s *store) ReadHomes(ctx context.Context, ids []string, listsHolds bool) (map[string]protocol.Reading, error) {
+	texts, err := s.readAll(ctx, ids, listsHolds)
 	if err != nil {
 		return nil, err
 	}
-	states := make(map[string]json.RawMessage, len(texts))
+	readings := make(map[string]protocol.Reading, len(texts))
 	for id, text := range texts {
 		switch {
 		case !text.Home:
 		case text.Err != nil && !errors.Is(text.Err, sql.ErrNoRows):
 			return nil, text.Err
 		default:
-			states[id] = json.RawMessage(cmp.Or(text.State, s.initial, "null"))
+			readings[id] = protocol.Reading{Account: id, State: json.RawMessage(cmp.Or(text.State, s.initial, "null")), Holds: text.holds}
 		}
 	}
 	if s.projection == nil {
-		return states, nil
+		return readings, nil
 	}
 	answers, err := s.projection.Answer(ctx, ids)
-	maps.Copy(states, answers)
-	return states, err
+	for id, answer := range answers {
+		readings[id] = protocol.Reading{Account: id, State: answer}
+	}
+	return readings, err
+}
+
+// HidesDamagedAccounts tells package branch that readAll obeys those blocks.
+func (*store) HidesDamagedAccounts() {}
+
+// unreadable marks the accounts whose blocks keep this region from answering as their home.
+func (s *store) unreadable(ctx context.Context, tx *sql.Tx, ids []string) (map[string]bool, error) {
+	if s.requireComplete {
+		return s.incomplete(ctx, tx, ids)
+	}
+	damaged, err := s.barrier.AreDamaged(ctx, tx, ids)
+	if err != nil {
+		return nil, fmt.Errorf("read the blocks of %d accounts: %w", len(ids), err)
+	}
+	return damaged, nil
+}
+
+// storedReading is a Reading with an encoded state.
+type storedReading struct {
+	Reading[string]
+	holds []protocol.BranchKey
 }
 
 // readAll is Accounts.ReadAll with encoded states. The state of an account without a record is empty.
-func (s *store) readAll(ctx context.Context, ids []string) (_ map[string]Reading[string], err error) {
+func (s *store) readAll(ctx context.Context, ids []string, listsHolds bool) (_ map[string]storedReading, err error) {
 	checkStore, err := s.barrier.GuardReads(ctx)
 	if err != nil {
 		return nil, err
@@ -108,7 +131,7 @@ func (s *store) readAll(ctx context.Context, ids []string) (_ map[string]Reading
 	if err != nil {
 		return nil, err
 	}
-	incomplete, err := s.incomplete(ctx, tx, ids)
+	incomplete, err := s.unreadable(ctx, tx, ids)
 	if err != nil {
 		return nil, err
 	}
@@ -130,7 +153,7 @@ func (s *store) readAll(ctx context.Context, ids []string) (_ map[string]Reading
 		return nil, err
 	}
 
-	found := make(map[string]Reading[string], len(records))
+	found := make(map[string]storedReading, len(records))
 	for id, stored := range records {
 		r := Reading[string]{Home: homes[barrier.SlotOf(id)] && !incomplete[id] && !unconfirmed}
 		switch {
@@ -143,7 +166,13 @@ func (s *store) readAll(ctx context.Context, ids []string) (_ map[string]Reading
 		case used[id]: // A deleted record is not an unused account.
 			r.Err = s.detached(tx, id, record{}).requireUnused(ctx)
 		}
-		found[id] = r
+		var holds []protocol.BranchKey
+		if listsHolds && stored.err == nil && stored.Pending != 0 {
+			if holds, err = s.holdsOf(ctx, tx, id); err != nil {
+				return nil, err
+			}
+		}
+		found[id] = storedReading{r, holds}
 	}
 	return found, nil
 }

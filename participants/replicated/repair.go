@@ -66,17 +66,18 @@ func (s *store) Mend(ctx context.Context, tx *sql.Tx, raw json.RawMessage) (json
 	return json.Marshal(out)
 }
 
-// rewrite runs change, sets the row to the record's state, and reports the row before and after.
+// rewrite runs change, sets the row to the record's state, and reports the row before and after, or why it waits.
 func (s *store) rewrite(ctx context.Context, tx *sql.Tx, id string, change func(*account) error) (map[string]any, error) {
 	var before, after string
+	var written *account
 	err := s.update(ctx, tx, id, func(a *account) error {
-		before = a.row
+		before, written = a.storedRow, a
 		if err := change(a); err != nil {
 			return err
 		}
 		a.row, after = a.Current, a.Current
 		a.noteOverwrite(before)
-		a.needsExactRow = true
+		a.needsExactRow = s.waiting == nil
 		stored, err := s.readCheckpoints(ctx, tx, []string{id})
 		if err != nil || stored[id] == a.checkpoint() {
 			return err
@@ -85,6 +86,12 @@ func (s *store) rewrite(ctx context.Context, tx *sql.Tx, id string, change func(
 	})
 	if err != nil {
 		return nil, err
+	}
+	switch rejection := written.rejected[id]; {
+	case rejection != nil:
+		return map[string]any{"account": id, "before": before, "waiting": rejection.Error()}, nil
+	case s.isDeleted(written.record, before):
+		return map[string]any{"account": id, "before": "", "after": ""}, nil
 	}
 	return map[string]any{"account": id, "before": before, "after": after}, s.verifyRow(ctx, tx, id, after)
 }

@@ -178,6 +178,9 @@ func New[S any](ctx context.Context, p *branch.Participant, t Table[S]) (*Accoun
 	if err := s.migrateHistory(ctx); err != nil {
 		return nil, fmt.Errorf("replicated: %w", err)
 	}
+	if err := s.migrateWaiting(ctx); err != nil {
+		return nil, fmt.Errorf("replicated: %w", err)
+	}
 	if t.Erase != nil {
 		_, err := s.definitions.Available(ctx, s.barrier.DB()) // A closing call cannot look for that table.
 		if err := errors.Join(err, s.markFolded(ctx)); err != nil {

@@ -126,6 +126,7 @@ func (s *store) foldPage(ctx context.Context, old []entry) (folded int, _ error)
 			case locked[e.key()] != e: // Another process has folded or repaired it.
 			case b.failures[e.Account] != nil:
 				return b.failures[e.Account]
+			case a.waits: // Its history rows may be waiting too; see repeatPosted.
 			case e.damaged || a.Unverified || a.row != a.Current:
 				return fmt.Errorf("account %q %w", e.Account, errDamaged)
 			default:

@@ -88,6 +88,36 @@ func TestTheRecordIsPostedOverAStaleHold(t *testing.T) {
 	}
 }
 
+// The branch is like a payment's on its order: the try stores a field that reserves nothing, and a later commit makes Check refuse.
+func TestACoveredRepeatIsConfirmedWithoutAnotherCheck(t *testing.T) {
+	onEachDatabase(t, func(t *testing.T, east, _ *site) {
+		replicated.Handle(east.accounts, "upgrade", replicated.Branch[credits, upgrade]{
+			Effect: func(u upgrade) branch.Held { return spend.Effect(u.request) },
+			Check: func(c credits, u upgrade) error {
+				if c.Spent > 0 {
+					return errors.New("the account has been used")
+				}
+				return spend.Check(c, u.request)
+			},
+			Try:     func(c *credits, u upgrade) { spend.Try(c, u.request); c.Tier = u.Tier },
+			Confirm: func(c *credits, u upgrade) { spend.Confirm(c, u.request) },
+			Cancel:  func(c *credits, u upgrade) { spend.Cancel(c, u.request); c.Tier = "" },
+			Covers:  func(held, repeat upgrade) bool { return held.request == repeat.request },
+		})
+		call := func(name, gid, op string, payload []byte) error {
+			return east.p.Call(t.Context(), "/"+name+"/"+op, east.identity(gid, op), payload)
+		}
+		must(t, call("upgrade", "g", "try", upgradeOf(600, "silver", 0)))
+		must(t, call("upgrade", "g", "try", upgradeOf(600, "gold", 0)))
+		must(t, call("spend", "other", "try", upgradeOf(100, "", 0)))
+		must(t, call("spend", "other", "confirm", upgradeOf(100, "", 0)))
+		must(t, call("upgrade", "g", "apply", upgradeOf(600, "gold", 0)))
+		if got, _, err := east.accounts.Read(t.Context(), ann); err != nil || got != (credits{Free: 300, Spent: 700, Tier: "gold"}) {
+			t.Errorf("got %+v, %v; want both branches posted", got, err)
+		}
+	})
+}
+
 func TestAConfirmPostsItsHoldWithoutReplicas(t *testing.T) {
 	onEachDatabase(t, func(t *testing.T, east, _ *site) {
 		call := serveUpgrades(east, 600)

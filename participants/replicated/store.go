@@ -41,6 +41,8 @@ type store struct {
 	balances  string
 	// projection is Table.Projection, or nil.
 	projection projection.Rows
+	// waiting is nil without a projection, and if the database user may not use lockstep_waiting.
+	waiting *bulk.Table
 	// readEncoded is Table.ReadEncoded, or nil.
 	readEncoded func(ctx context.Context, db *sql.DB, first, last string) (map[string]string, error)
 	handlers    []namedHandler

@@ -23,6 +23,7 @@ type Stored[S any] struct {
 type StoredAccount[S any] struct {
 	ID               string
 	Opening, Current S
+	Closed           bool
 }
 
 func (r Stored[S]) store() *store { return &store{name: r.Name, dialect: r.Dialect} }
@@ -42,7 +43,7 @@ func (r Stored[S]) Page(ctx context.Context, tx *sql.Tx, after string) (page []S
 		}
 		opening, openingErr := decode[S](stored.Opening)
 		current, currentErr := decode[S](stored.Current)
-		page = append(page, StoredAccount[S]{id, opening, current})
+		page = append(page, StoredAccount[S]{id, opening, current, stored.Closed})
 		return errors.Join(stored.err, openingErr, currentErr)
 	})
 	if err != nil {

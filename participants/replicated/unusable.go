@@ -63,7 +63,7 @@ func (s *store) visitProblems(ctx context.Context, wanted func(slot int) bool, v
 		if wanted(barrier.SlotOf(id)) {
 			ids = append(ids, id)
 			intact[id] = checksum == digest(id, slot, text)
-			if intact[id] && strings.Contains(text, "true") { // Both formats spell Unverified so. This saves decoding the others.
+			if intact[id] && strings.Contains(text, "true") { // Both formats spell Unverified and Closed so. This saves decoding the others.
 				r, err := s.decodeRecord(text)
 				flagged[id], intact[id] = r, err == nil
 			}
@@ -79,7 +79,12 @@ func (s *store) visitProblems(ctx context.Context, wanted func(slot int) bool, v
 		return "", err
 	}
 	// Calls use Table.Read, so it decides whether a row is missing.
-	rows, err := s.table.readAll(ctx, tx, nil, slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return listed[id] }))
+	unlisted := slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return listed[id] })
+	rows, err := s.table.readAll(ctx, tx, nil, unlisted)
+	if err != nil {
+		return "", err
+	}
+	listings, err := s.listings(ctx, tx, unlisted)
 	if err != nil {
 		return "", err
 	}
@@ -88,7 +93,8 @@ func (s *store) visitProblems(ctx context.Context, wanted func(slot int) bool, v
 		if err != nil {
 			return "", err
 		}
-		if intact[id] && !unverified && (listed[id] || rows[id] != "") {
+		lacksRow := !listed[id] && rows[id] == "" && !listings[id].waits && !s.isDeleted(flagged[id], rows[id])
+		if intact[id] && !unverified && !lacksRow {
 			visit(id, "")
 		} else {
 			visit(id, "it "+errDamaged.Error())

@@ -63,6 +63,8 @@ type Config struct {
 	// Every is how often the chains are checked while any is behind. Otherwise they are checked after Told or Wake, and at
 	// ten times this interval. Under steady traffic it is five times as long. Defaults to 100 ms.
 	Every time.Duration
+	// Skips reports whether a database will get its effects in another way. It is asked after their events are in the journal, and may be nil.
+	Skips func(ctx context.Context, database *registry.Participant) (bool, error)
 	// RoundEnded is called with the context of Run when a chain has caught up, or none is behind. It may be nil.
 	RoundEnded func(context.Context, error)
 	Log        *slog.Logger
@@ -555,6 +557,9 @@ func (a *Applier) round(ctx context.Context, w *work) (progress bool, err error)
 	}
 	if mutant.On(mutant.WatermarkTooEarly) && a.noteOf(w, w.read) {
 		delay.Wait(ctx, noteManyEvery+mutant.ApplyDelay)
+	}
+	if err := a.skip(ctx, w); err != nil {
+		return false, err
 	}
 	a.call(ctx, w)
 	// Only failing events stay, so that one account cannot fill the window with other accounts' events.

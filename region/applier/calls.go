@@ -67,7 +67,7 @@ func isRegistered(table *registry.Table, address string) bool {
 
 // Holds gives the calls that rebuild in this region what the branches of a TCC transaction of slot n hold of accounts in the
 // slots given, at participants that can: those of an abort are none, and a branch whose confirm was answered is one of them, since
-// its effect is posted here only with the finish (ADR 9). A try that the coordinator makes and that nobody has answered with Done is
+// its effect may not be posted here before the finish (ADR 9). A try that the coordinator makes and that nobody has answered with Done is
 // none: it is made again, at the new home, which then judges it; held ahead of that, it would pass by the policy for accounts at
 // risk. A participant that is not registered here has no copies to spend from.
 func (a *Applier) Holds(tx *record.Tx, n int, in func(slot int) bool) (calls []*engine.Call) {

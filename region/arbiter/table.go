@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strings"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -93,6 +94,27 @@ func (a *Arbiter) PutAll(ctx context.Context, rows ...In) (int64, error) {
 		rev = kvs[0].ModRevision
 	}
 	return rev, nil
+}
+
+// PutUnder is PutAll while some other rows still have their Revs. A write whose answer was lost may be reported as ErrChanged.
+func (a *Arbiter) PutUnder(ctx context.Context, rows []In, guards ...In) (int64, error) {
+	keyOf := func(r In) string { return tablePrefix + r.Table + "/" + r.Key }
+	var unchanged []clientv3.Cmp
+	for _, r := range slices.Concat(rows, guards) {
+		unchanged = append(unchanged, clientv3.Compare(clientv3.ModRevision(keyOf(r)), "=", r.Rev))
+	}
+	var puts []clientv3.Op
+	for _, r := range rows {
+		puts = append(puts, clientv3.OpPut(keyOf(r), string(r.Value)))
+	}
+	resp, err := a.settle(ctx, func(t clientv3.Txn) clientv3.Txn { return t.If(unchanged...).Then(puts...) })
+	if err != nil {
+		return 0, fmt.Errorf("write %s %q: %w", rows[0].Table, rows[0].Key, err)
+	}
+	if !resp.Succeeded {
+		return 0, fmt.Errorf("%s %q: %w", rows[0].Table, rows[0].Key, ErrChanged)
+	}
+	return resp.Header.Revision, nil
 }
 
 // Last reads the last row of a table in the order of keys; Rev 0 when the table is empty.

@@ -158,6 +158,19 @@ func (p *Publisher) Heads() []Head {
 	return out
 }
 
+// Ends returns the number of the last event that the journal is known to have in each slot that this process publishes.
+func (p *Publisher) Ends() map[int]uint64 {
+	ends := make(map[int]uint64, slot.Count)
+	for _, t := range p.parts {
+		t.mu.Lock()
+		for n := range t.active {
+			ends[n] = max(t.known[n], t.heads[n].Seq, t.bounds[n].Head.Seq)
+		}
+		t.mu.Unlock()
+	}
+	return ends
+}
+
 // Behind gives how far the slots are published of which the journal is known to have more.
 func (p *Publisher) Behind() []Head {
 	var out []Head

@@ -54,6 +54,12 @@ func IsAdoptionBlock(cause string) bool { return strings.HasPrefix(cause, Adopti
 // HomeWasBlocked is the cause of a replica's block that only mirrors its home's. It says nothing against the replica's rows.
 const HomeWasBlocked = AdoptionRefused + "its home had blocked it when a region rejoined"
 
+// DamagedAtRejoin starts the cause of a block that stops every try and read, because the account may lack any change.
+const DamagedAtRejoin = AdoptionRefused + "it was damaged when its region rejoined: "
+
+// IsDamageBlock is IsAdoptionBlock for that marker.
+func IsDamageBlock(cause string) bool { return strings.HasPrefix(cause, DamagedAtRejoin) }
+
 // Selection names what a request is about.
 type Selection struct {
 	// Source is the region that the branches come from.

@@ -73,6 +73,7 @@ func TestTrimRemovesCarriesAndSettledDivergence(t *testing.T) {
 			{2, 1, 2, 1, "", []byte("x"), []byte("settled"), "ok", 1},
 			{2, 1, 3, 1, "", []byte("x"), []byte(row.Gid), "ok", 1},
 		}))
+		check(j.SetPublished(ctx, []Mark{{Origin: 3, Slot: row.Slot, Head: row.Finish}}))
 		check(j.Acknowledge(ctx, 3, 1, map[int]uint64{row.Slot: 0}))
 		trimAndWant(future, future, [4]int{1, 2, 1, 2}) // a peer lacks the finish
 

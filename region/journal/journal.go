@@ -331,10 +331,14 @@ func (j *database) Get(ctx context.Context, gid txn.Gid) (*record.Tx, error) {
 // trimChunk is how many rows Trim touches in one SQL transaction: an Append never waits for more.
 const trimChunk = 500
 
+// ownChains joins each peer's acknowledgement of a chain with its published position. A peer that polls the journal can be ahead of Kafka.
+const ownChains = "lockstep_ack a LEFT JOIN lockstep_published p ON p.origin = a.origin AND p.slot = a.slot"
+
 // keepUnread leaves a row with its bodies while a peer's journal has not acknowledged its events (see Acknowledge), and while
-// its finish is not applied to the copies here (see SetApplied).
-const keepUnread = " AND NOT EXISTS (SELECT 1 FROM lockstep_ack a WHERE a.slot = lockstep_journal.slot AND" +
-	" (decision_epoch % 100 = a.origin AND decision_seq > a.seq OR finish_epoch % 100 = a.origin AND finish_seq > a.seq))" +
+// its finish is not applied to the copies here (see SetApplied). It also leaves a row until Kafka has its events.
+const keepUnread = " AND NOT EXISTS (SELECT 1 FROM " + ownChains + " WHERE a.slot = lockstep_journal.slot AND" +
+	" (decision_epoch % 100 = a.origin AND (decision_seq > a.seq OR decision_seq > coalesce(p.seq, 0))" +
+	" OR finish_epoch % 100 = a.origin AND (finish_seq > a.seq OR finish_seq > coalesce(p.seq, 0))))" +
 	" AND NOT EXISTS (SELECT 1 FROM lockstep_applied c WHERE c.slot = lockstep_journal.slot AND c.origin = finish_epoch % 100 AND c.seq < finish_seq)"
 
 // Trim is engine.Journal's. What a peer has not acknowledged stays whole, however old it is. It finds its rows by an index, so that it costs nothing where there is nothing to do, and

@@ -18,6 +18,9 @@ func TestTrimKeepsWhatAPeerDoesNotHave(t *testing.T) {
 		rows := inSlot(&sample.Maker{Epoch: 101}, "a", 0, 6)
 		mustAppend(t, j, rows...)
 		n := rows[0].Slot
+		if err := j.SetPublished(ctx, []Mark{{Origin: 1, Slot: n, Head: rows[len(rows)-1].Finish}}); err != nil {
+			t.Fatal(err)
+		}
 		for _, peer := range []int{2, 3} {
 			if err := j.Acknowledge(ctx, 1, peer, map[int]uint64{n: 0}); err != nil {
 				t.Fatal(err)

@@ -38,6 +38,25 @@ func (j *Journal) readSpans(ctx context.Context, spans []Span) ([]spanEvents, er
 	return ordered, nil
 }
 
+// SpanEvents has a span's events up to its first gap. Err says why they cannot be read, and does not concern other spans.
+type SpanEvents struct {
+	Events []record.Event
+	Err    error
+}
+
+// EventsIn is EventsAfter for many chains at once. The results have the order of the spans.
+func (j *Journal) EventsIn(ctx context.Context, spans []Span) ([]SpanEvents, error) {
+	found, err := j.readSpans(ctx, spans)
+	if err != nil {
+		return nil, err
+	}
+	chains := make([]SpanEvents, len(spans))
+	for i, span := range spans {
+		chains[i].Events, chains[i].Err = found[i].contiguous(span.After)
+	}
+	return chains, nil
+}
+
 // EachFinished reads the transactions that finished in some spans. A span is read to its end or its first gap.
 // visit receives consecutive parts of it, so a caller can resume after an error.
 func (j *Journal) EachFinished(ctx context.Context, spans []Span, visit func(read Span, finished []*record.Tx) error) error {

@@ -13,8 +13,11 @@ const keepCarried = " AND NOT EXISTS (SELECT 1 FROM lockstep_event e WHERE e.slo
 func (j *database) trimEvents(ctx context.Context, bodies, rows int64, limit int) (int, error) {
 	const (
 		eventKey = "origin, slot, seq"
+		// Another region may finish a carried transaction before Kafka has the carry.
+		keepUnpublished = " AND (SELECT 1 FROM " + ownChains +
+			" WHERE a.origin = lockstep_event.origin AND a.slot = lockstep_event.slot AND lockstep_event.seq > coalesce(p.seq, 0) LIMIT 1) IS NULL"
 		// The scalar subquery makes every database start from the few events, not from the many transactions.
-		finishedBefore = "kind = 3 AND (SELECT finished_at FROM lockstep_journal WHERE lockstep_journal.gid = lockstep_event.gid" + keepUnread + ") < ?"
+		finishedBefore = "kind = 3 AND (SELECT finished_at FROM lockstep_journal WHERE lockstep_journal.gid = lockstep_event.gid" + keepUnread + ") < ?" + keepUnpublished
 		// A settlement stays as long as its transaction, because it may overrule the transaction's row.
 		settledBefore = "settled_at > 0 AND settled_at < ? AND (SELECT 1 FROM lockstep_journal t WHERE t.gid = lockstep_divergence.gid) IS NULL"
 	)

@@ -87,14 +87,31 @@ func (p *Place) Adopt(ctx context.Context, moves []engine.Move) error {
 	if err != nil {
 		return err
 	}
-	var errs adoptionErrors
+	parts, skipped := p.splitUsable(parts)
+	var unrecovered map[int]bool
+	if owners := p.Owners(); owners != nil {
+		unrecovered = owners.Unrecovered()
+	}
+	errs := make([]error, len(parts))
 	var all sync.WaitGroup
-	for _, part := range parts {
-		all.Go(func() { p.adoptAll(ctx, &part, moves, &errs) }) // one that hangs holds up its own accounts alone
+	for i, part := range parts {
+		all.Go(func() {
+			var failures adoptionErrors
+			left := p.partial.left(part.Name, moves, unrecovered)
+			if len(left) > 0 {
+				p.adoptAll(ctx, &part, left, &failures)
+			}
+			if errs[i] = errors.Join(failures.list...); errs[i] == nil && len(skipped) > 0 {
+				p.partial.note(part.Name, left, unrecovered)
+			}
+		})
 	}
 	all.Wait()
 	p.adopted.Store(true)
-	return errors.Join(errs.list...)
+	if len(skipped) > 0 {
+		return &engine.SkippedError{Databases: skipped, Others: errors.Join(errs...)}
+	}
+	return errors.Join(errs...)
 }
 
 // adoptAll has one participant adopt; what fails is noted, and the others go on.
@@ -203,6 +220,7 @@ func (p *Place) introduce(ctx context.Context) {
 		registered, moved := p.registry.Changed(), p.Changed()
 		m := p.owners.Load()
 		parts, _ := p.movable() // soon again
+		parts, _ = p.splitUsable(parts)
 		for _, part := range parts {
 			endpoint := part.Endpoints[p.cfg.Self]
 			if m == nil || time.Since(told[endpoint]) < time.Minute {

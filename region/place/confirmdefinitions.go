@@ -128,8 +128,9 @@ func (p *Place) confirmPages(ctx context.Context, part *registry.Participant, ro
 			return confirmed, err
 		}
 		var all confirmation
-		err = p.underRoster(ctx, revision, func(ctx context.Context) (err error) {
-			if all, err = p.deliverToAll(ctx, part, receivers, page); err != nil || !roster.AnyCovered() {
+		err = p.underRoster(ctx, revision, func(ctx context.Context) error {
+			var err error
+			if all, err = p.deliverDurably(ctx, part, receivers, page); err != nil || !roster.AnyCovered() {
 				return err
 			}
 			accepted := slices.DeleteFunc(slices.Clone(all.Delivered), func(d definition) bool { return slices.Contains(all.Refused, d.Account) })
@@ -148,6 +149,25 @@ func (p *Place) confirmPages(ctx context.Context, part *registry.Participant, ro
 			query.Set("bulk", "true")
 		}
 	}
+}
+
+// deliverDurably is deliverToAll, after which the arbiter notices a database that lacks the page.
+// The origin gets its own page too, because the answer to a write is the only proof of that database's position.
+func (p *Place) deliverDurably(ctx context.Context, part *registry.Participant, regions []string, page definitionPage) (all confirmation, _ error) {
+	if p.cfg.Databases == nil {
+		return p.deliverToAll(ctx, part, regions, page)
+	}
+	err := p.cfg.Databases.Checkpointed(ctx, part.Name, func(aside []string) (err error) {
+		var origin errgroup.Group
+		origin.Go(func() error {
+			_, err := p.postRaw(ctx, part.Endpoints[p.cfg.Self], protocol.Definitions, page.raw)
+			return err
+		})
+		receivers := slices.DeleteFunc(slices.Clone(regions), func(region string) bool { return slices.Contains(aside, region) })
+		all, err = p.deliverToAll(ctx, part, receivers, page)
+		return errors.Join(err, origin.Wait())
+	})
+	return all, err
 }
 
 // underRoster fails unless the roster still has a revision after work. It also interrupts work, which may wait for a frozen region.

@@ -39,15 +39,25 @@ func (p *Place) move(ctx context.Context, endpoint, path string, body []byte) er
 	if path == protocol.Homes {
 		queue, atOnce = endpoint+path, demotionsAtOnce
 	}
-	entry, _ := p.moving.LoadOrStore(queue, make(chan struct{}, atOnce))
-	select {
-	case entry.(chan struct{}) <- struct{}{}:
-		defer func() { <-entry.(chan struct{}) }()
-	case <-ctx.Done():
-		return context.Cause(ctx)
+	endTurn, err := p.awaitTurn(ctx, queue, atOnce)
+	if err != nil {
+		return err
 	}
-	_, err := protocol.Client{HTTP: p.patient(), Endpoint: endpoint}.Do(ctx, http.MethodPost, path, body)
+	defer endTurn()
+	_, err = protocol.Client{HTTP: p.patient(), Endpoint: endpoint}.Do(ctx, http.MethodPost, path, body)
 	return err
+}
+
+// awaitTurn waits until fewer than atOnce callers have a turn in a queue.
+func (p *Place) awaitTurn(ctx context.Context, queue string, atOnce int) (endTurn func(), _ error) {
+	entry, _ := p.moving.LoadOrStore(queue, make(chan struct{}, atOnce))
+	turns := entry.(chan struct{})
+	select {
+	case turns <- struct{}{}:
+		return func() { <-turns }, nil
+	case <-ctx.Done():
+		return nil, context.Cause(ctx)
+	}
 }
 
 // checkResponsive makes a participant read its database. Concurrent callers share one request, because a returning region

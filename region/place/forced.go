@@ -237,14 +237,30 @@ func (p *Place) Cut(ctx context.Context, m engine.Move, seal *slot.Seal, rows []
 		return nil, err
 	}
 	for _, part := range parts {
-		if err := p.demote(ctx, &part, home{Slot: m.Slot, Epoch: m.Owner.Epoch}); err != nil {
+		isSkipped, err := p.maySkip(ctx, &part)
+		if err == nil && !isSkipped {
+			err = p.demote(ctx, &part, home{Slot: m.Slot, Epoch: m.Owner.Epoch})
+		}
+		if err != nil {
 			return nil, fmt.Errorf("participant %s: %w", part.Name, err)
 		}
 	}
 	if lostNothing(m.Owner) {
 		rows, events = onlyPastSeal(seal, rows, events)
 	}
-	return p.cfg.Cut(ctx, m.Slot, *seal, rows, events)
+	return p.cutJournal(ctx, m.Slot, *seal, rows, events)
+}
+
+// cutsAtOnce leaves the journal room for replication, which a recovery also waits for.
+const cutsAtOnce = 32
+
+func (p *Place) cutJournal(ctx context.Context, n int, seal slot.Seal, rows []engine.Row, events []record.Event) ([]record.Event, error) {
+	endTurn, err := p.awaitTurn(ctx, "cuts", cutsAtOnce)
+	if err != nil {
+		return nil, err
+	}
+	defer endTurn()
+	return p.cfg.Cut(ctx, n, seal, rows, events)
 }
 
 // Returned is engine.Regions's. Where the store has a transaction undecided that the journal has decided, the store is an older one,

@@ -60,11 +60,19 @@ func (p *Place) RestoreDefinitions(ctx context.Context) error {
 	if table == nil {
 		return errUnknown
 	}
-	return RestoreDefinitionsIn(ctx, p.cfg.Arbiter, p.cfg.HTTP, table, p.cfg.Self)
+	var skipped []string
+	for _, part := range table.Databases() {
+		if isSkipped, err := p.maySkip(ctx, &part); err != nil {
+			return err
+		} else if isSkipped {
+			skipped = append(skipped, part.Name)
+		}
+	}
+	return RestoreDefinitionsIn(ctx, p.cfg.Arbiter, p.cfg.HTTP, table, p.cfg.Self, skipped...)
 }
 
-// RestoreDefinitionsIn is Place.RestoreDefinitions for any region.
-func RestoreDefinitionsIn(ctx context.Context, a *arbiter.Arbiter, client *http.Client, table *registry.Table, region string) error {
+// RestoreDefinitionsIn is Place.RestoreDefinitions for any region, without some databases.
+func RestoreDefinitionsIn(ctx context.Context, a *arbiter.Arbiter, client *http.Client, table *registry.Table, region string, skipped ...string) error {
 	rows, err := a.List(ctx, keptTable, "")
 	if err != nil {
 		return err
@@ -72,7 +80,7 @@ func RestoreDefinitionsIn(ctx context.Context, a *arbiter.Arbiter, client *http.
 	slices.SortFunc(rows, func(a, b arbiter.Row) int { return cmp.Compare(a.Rev, b.Rev) })
 	for _, row := range rows {
 		database, _, _ := strings.Cut(row.Key, "/")
-		if part := table.Named(database); relaysIn(part, region) {
+		if part := table.Named(database); relaysIn(part, region) && !slices.Contains(skipped, database) {
 			if err := restorePage(ctx, protocol.Client{HTTP: client, Endpoint: part.Endpoints[region]}, row.Value); err != nil {
 				return fmt.Errorf("restore the account definitions of %s from the arbiter: %w", database, err)
 			}

@@ -74,6 +74,8 @@ type Config struct {
 	Survive bool
 	// WatchDelivery, unless nil, sees each delivery of a few account definitions to another region. The function that it returns gets the result.
 	WatchDelivery func(participant, region string) func(error)
+	// Databases may be nil.
+	Databases Databases
 	// RoundEnded gets the result of each round of a background loop, with the context that the loop was given. It may be nil.
 	RoundEnded func(context.Context, error)
 	// OutcomesLast is well below the time for which the regions keep outcomes. A younger commit that its owner lacks is a lost one.
@@ -119,9 +121,10 @@ type Place struct {
 	changed  chan struct{}
 	diverged map[txn.Gid]Diverged
 
+	partial      partialAdoptions
 	epochs       batching.Merger[slot.Epoch] // by slot
 	healthChecks singleflight.Group          // by endpoint
-	moving       sync.Map                    // endpoint -> chan struct{}, a semaphore
+	moving       sync.Map                    // queue of awaitTurn -> chan struct{}, a semaphore
 	demotions    sync.Map                    // endpoint -> *batching.Merger
 	relayResults sync.Map                    // relay -> the error of its last pass, or nil
 	undelivered  sync.Map                    // relay -> []AccountProblem

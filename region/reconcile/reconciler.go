@@ -12,7 +12,10 @@ package reconcile
 
 import (
 	"context"
+	"fmt"
 	"net/http"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/region/arbiter"
@@ -101,6 +104,20 @@ func (r *Reconciler) DropRemoved(regions []string) {
 func (r *Reconciler) Detect(ctx context.Context, from, to int64) (*Report, error) {
 	rep, err := r.scanner().Detect(ctx, from, to)
 	return (*Report)(rep), err
+}
+
+// CompareAccounts compares only some accounts, by participant. It stores and returns their findings in one region, and closes none.
+func (r *Reconciler) CompareAccounts(ctx context.Context, a *arbiter.Arbiter, region string, ids map[string][]string) ([]Finding, error) {
+	now := time.Now()
+	scanner := r.scanner().Fork(now.UnixMilli())
+	var rep compare.Report
+	for name, accounts := range ids {
+		scanner.CompareAccounts(ctx, &rep, name, accounts)
+	}
+	if len(rep.Skipped) > 0 {
+		return nil, fmt.Errorf("compare accounts: %s", strings.Join(rep.Skipped, "; "))
+	}
+	return Save(ctx, a, slices.DeleteFunc(rep.Findings, func(f Finding) bool { return f.Region != region }), now)
 }
 
 // Ended closes and returns the findings whose drift is gone. It judges accounts and open holds by the last Detect.

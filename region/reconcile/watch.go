@@ -22,7 +22,8 @@ type Watch struct {
 	KeepUp bool
 	// Survivors is for a Rec that leaves out failed-over regions. Such a watch always begins at From, and needs its own Name.
 	Survivors bool
-	// Interrupted is the Name of the watch that a watch of the survivors stands in for.
+	// Interrupted is the Name of the watch that a watch of the survivors stands in for, or that has stood in for this one.
+	// The changes that it had noticed but not compared are taken over.
 	Interrupted string
 	// Awaited marks the watch whose checkpoint the journals wait for.
 	Awaited bool

@@ -52,16 +52,29 @@ func (o *origin) noteRead(partition int, err error) {
 	o.unreadable[partition] = readFailure{err, cmp.Or(o.unreadable[partition].since, time.Now())}
 }
 
+// notePoll records the outcome of a partition's latest poll of the origin's journal.
+func (o *origin) notePoll(partition int, err error) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.polled == nil {
+		o.polled = map[int]bool{}
+	}
+	o.polled[partition] = err == nil
+}
+
 // withHealth adds lasting read failures and a stalled backlog to an origin's status.
 func (o *origin) withHealth(st OriginStatus) OriginStatus {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	st.Foreign = o.foreign
-	for _, failure := range o.unreadable {
+	isPolled := true
+	for partition, failure := range o.unreadable {
 		if time.Since(failure.since) > quiet {
 			st.KafkaError = failure.err.Error()
+			isPolled = isPolled && o.polled[partition]
 		}
 	}
+	st.ReadsJournal = st.KafkaError != "" && isPolled
 	if o.backlog.events > 0 && o.heard.Sub(o.backlog.since) > quiet {
 		st.LagEvents += uint64(o.backlog.events)
 		st.LagMillis = max(st.LagMillis, time.Since(o.backlog.since).Milliseconds())

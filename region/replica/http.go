@@ -33,6 +33,7 @@ const (
 // and divergence/settle. Whoever may ask is the caller's business.
 func (s *Service) Mount(mux *http.ServeMux) {
 	mux.HandleFunc("GET /v1/region/events", s.ownDeployment(s.serveEvents))
+	mux.HandleFunc("GET "+NextEventsPath, s.ownDeployment(s.serveNextEvents))
 	mux.HandleFunc("GET /v1/region/heads", s.ownDeployment(s.serveHeads))
 	mux.HandleFunc("GET "+ReceivedPath, s.ownDeployment(s.serveHeads))
 	mux.HandleFunc("POST /v1/region/freeze", s.serveFreeze)
@@ -148,7 +149,8 @@ func decodeAnswer(b []byte) (*answer, error) {
 // serveHeads answers with how far this journal has every region's chains; the own ones as far as they are published.
 func (s *Service) serveHeads(w http.ResponseWriter, req *http.Request) {
 	a := &answer{live: s.cfg.Live(), heads: map[int][]eventlog.Head{}}
-	a.live.Unpublished += s.pub.Unpublished()
+	_, unsent := s.sent()
+	a.live.Unpublished += unsent
 	published, publishedErr := s.cfg.Journal.PollPublished(req.Context(), s.cfg.Index)
 	marks, marksErr := s.cfg.Journal.PollMarks(req.Context())
 	// A peer takes the heads as complete when it checks its stores. After a 503 it asks ReceivedPath, which only acknowledges events.

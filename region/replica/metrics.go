@@ -28,7 +28,7 @@ func newMetrics(s *Service) *metrics {
 	m.applied = counter("applied_total", "Events of another region written into the journal.", "origin")
 	m.duplicates = counter("duplicates_total", "Events that came again.", "origin")
 	m.dropped = counter("dropped_total", "Events read while their slot was stopped; they are asked for again when it goes on.", "origin")
-	m.filled = counter("filled_total", "Events that were missing in Kafka and were asked of the origin's journal.", "origin")
+	m.filled = counter("filled_total", "Events that were read from the origin's journal, because Kafka lacked them or had not delivered them yet.", "origin")
 	m.diverged = counter("diverged_total", "Events after a forced seal, which are kept as divergences and not applied; a repeat counts again.", "origin")
 	m.odd = counter("oddities_total", "Reading did not simply go on: expired, rewound, stalled, unreadable, gap_unfilled, newer_format, missing_key, foreign_deployment.", "origin", "kind")
 	m.delay = prometheus.NewHistogramVec(prometheus.HistogramOpts{

@@ -49,6 +49,7 @@ type puller struct {
 	o      *origin
 	part   int
 	reader *ahead
+	poll   journalPoll
 	lanes  map[int]*lane
 	held   int
 	// offset is where reading is to go on after what is in memory was applied; -1: it is noted already.
@@ -134,6 +135,7 @@ func (p *puller) begin(ctx context.Context) error {
 		}
 	}
 	p.o.settled(mine)
+	p.poll.postpone(time.Now())
 	p.reader = readAhead(ctx, eventlog.NewReader(eventlog.ReaderConfig{
 		Kafka: eventlog.Kafka{Brokers: p.o.peer.Brokers, TLS: p.o.peer.TLS, Region: p.o.peer.Name, Options: p.o.peer.Kafka},
 		Index: p.o.peer.Index, Partition: p.part, Partitions: p.s.cfg.Partitions, Offset: offsets[p.part], Wait: readWait,
@@ -158,14 +160,20 @@ func (p *puller) step(ctx context.Context) error {
 	} else if p.waiting() {
 		retry = time.After(retryEvery)
 	}
-	c, err := p.reader.next(ctx, retry)
-	if !errors.Is(err, errNoAnswerYet) {
+	answer := p.reader.next(ctx, retry, p.pollIfDue())
+	c, err := answer.chunk, answer.err
+	if isFromKafka := !answer.isPoll && !errors.Is(err, errNoAnswerYet); isFromKafka {
 		p.o.noteRead(p.part, err)
 	}
 	switch {
 	case errors.Is(err, errNoAnswerYet):
-	case err == nil:
+	case answer.isPoll && ctx.Err() == nil:
+		p.takePolled(answer.polled, err)
+	case err == nil && !answer.isPoll:
 		p.away = 0
+		if p.poll.isCurrent(c.Messages, p.lacks) {
+			defer func() { p.poll.postpone(time.Now()) }() // A slow journal here must not look like a silent Kafka.
+		}
 		if p.took(&c); p.gather(&c) {
 			return nil
 		}
@@ -178,7 +186,7 @@ func (p *puller) step(ctx context.Context) error {
 	case ctx.Err() != nil:
 		return nil
 	default:
-		p.missed(ctx, err)
+		p.missed(err)
 	}
 	p.gatherUntil = time.Time{}
 	// What waits for a seal or was missing may go on also while Kafka is away.
@@ -198,8 +206,8 @@ func (p *puller) waiting() bool {
 	return false
 }
 
-// missed waits after Kafka did not answer: 100 ms, 200 ms … 1 s.
-func (p *puller) missed(ctx context.Context, err error) {
+// missed notes that Kafka did not answer.
+func (p *puller) missed(err error) {
 	if errors.Is(err, format.ErrNewer) {
 		p.s.m.odd.WithLabelValues(p.o.peer.Name, "newer_format").Inc()
 	} else if errors.Is(err, format.ErrNoKey) {
@@ -208,9 +216,9 @@ func (p *puller) missed(ctx context.Context, err error) {
 	if p.away%20 == 0 {
 		p.s.log.Warn("a partition of another region's events cannot be read", "origin", p.o.peer.Name, "partition", p.part, "attempt", p.away+1, "err", err)
 	}
-	delay.Wait(ctx, min(100*time.Millisecond<<min(p.away, 4), time.Second))
 	if p.away++; p.away == 1 {
 		p.since = time.Now()
+		p.poll.due = p.since
 	}
 }
 

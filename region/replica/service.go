@@ -61,6 +61,8 @@ type Config struct {
 	TLS     *tls.Config
 	// Kafka has further settings for the region's own topic, including the deployment ID.
 	Kafka eventlog.Options
+	// KafkaIsOptional lets replication continue while a Kafka fails: this region then reads that origin's journal.
+	KafkaIsOptional bool
 	// Partitions of every topic, the same in all regions and for ever; 0 means eventlog.Partitions.
 	Partitions int
 	// Retention of the own topic; 0 means 7 days.

@@ -31,9 +31,11 @@ type origin struct {
 	trust int               // which of AdminURLs answered last
 	marks map[[2]int]uint64 // by origin and slot: how far its journal is
 
-	backlog       backlog
-	unreadable    map[int]readFailure // by partition
-	foreign       uint64              // skipped messages of other deployments
+	backlog    backlog
+	unreadable map[int]readFailure // by partition
+	// polled says by partition whether the latest poll of its journal has succeeded.
+	polled        map[int]bool
+	foreign       uint64 // skipped messages of other deployments
 	foreignWarned time.Time
 }
 
@@ -230,7 +232,7 @@ type Status struct {
 	Index  int    `json:"index"`
 	// Open transactions of this region.
 	Open int `json:"open"`
-	// Unpublished events: decided or finished here, and not in Kafka.
+	// Unpublished events: decided or finished here, and not in Kafka. With Config.KafkaIsOptional, they are in no other region either.
 	Unpublished int `json:"unpublished"`
 	// Unacknowledged events by peer: published, and not yet in its journal as far as is known. With Unpublished it is the
 	// exposure: what a loss of this region would leave unknown to the peer. Both, and Open, are this process's part of the
@@ -252,6 +254,8 @@ type OriginStatus struct {
 	// KafkaError says why its topic cannot be read. Foreign counts skipped messages of other deployments.
 	KafkaError string `json:"kafka_error,omitempty"`
 	Foreign    uint64 `json:"foreign_messages,omitempty"`
+	// ReadsJournal means that its events arrive from its journal despite KafkaError.
+	ReadsJournal bool `json:"reads_journal,omitempty"`
 	// LagEvents are known and not applied, or stuck unpublished at the origin; LagMillis is since when the oldest of them is known, or since when nothing was
 	// heard where that is more than 3 s.
 	LagEvents uint64 `json:"lag_events"`
@@ -291,20 +295,20 @@ const quiet = 3 * time.Second
 // Status tells how everything stands. It asks nobody.
 func (s *Service) Status() Status {
 	live := s.cfg.Live()
+	sent, unsent := s.sent()
 	st := Status{
-		Region: s.cfg.Region, Index: s.cfg.Index, Open: live.Open, Unpublished: live.Unpublished + s.pub.Unpublished(),
+		Region: s.cfg.Region, Index: s.cfg.Index, Open: live.Open, Unpublished: live.Unpublished + unsent,
 		Unpublishable: s.pub.Broken(), Unacknowledged: map[string]uint64{}, NotKept: s.notKept(),
 	}
-	heads := s.pub.Heads()
 	s.mu.Lock()
 	for index, o := range s.peers() {
 		sum := uint64(0)
-		for _, h := range heads {
-			if !s.publishes(h.Slot) {
+		for n, seq := range sent {
+			if !s.publishes(n) {
 				continue // whoever publishes it now counts it
 			}
-			if have := s.acks[index][h.Slot]; h.Head.Seq > have {
-				sum += h.Head.Seq - have
+			if have := s.acks[index][n]; seq > have {
+				sum += seq - have
 			}
 		}
 		st.Unacknowledged[o.peer.Name] = sum
@@ -359,8 +363,21 @@ func (o *origin) status() OriginStatus {
 // Ends calls each for every chain that the journal has anything of, the own ones too, with the number of its last event
 // there as far as is known.
 func (s *Service) Ends(each func(origin, slot int, seq uint64)) {
+	var unpublished map[int]uint64
+	if s.cfg.KafkaIsOptional { // The other regions can read these events, so this region's replicas need not wait for Kafka either.
+		unpublished = s.pub.Ends()
+		for n := range s.pub.Broken() { // Nobody receives the rest of a broken chain.
+			delete(unpublished, n)
+		}
+	}
 	for _, h := range s.pub.Heads() {
-		each(s.cfg.Index, h.Slot, h.Head.Seq)
+		each(s.cfg.Index, h.Slot, max(h.Head.Seq, unpublished[h.Slot]))
+		delete(unpublished, h.Slot)
+	}
+	for n, seq := range unpublished {
+		if seq > 0 {
+			each(s.cfg.Index, n, seq)
+		}
 	}
 	for index, o := range s.allOrigins() {
 		for n, seq := range o.positions() {
@@ -381,8 +398,8 @@ func (o *origin) positions() (applied [slot.Count]uint64) {
 	return applied
 }
 
-// Behind gives how far the own region's chains are published of which its journal has more: what follows is told to nobody yet, the
-// copies here included.
+// Behind gives how far the own region's chains are published of which its journal has more. Any replica may lack the
+// later events, also in this region.
 func (s *Service) Behind() []eventlog.Head { return s.pub.Behind() }
 
 // Starting returns the slots whose local chains Ends and Behind do not cover yet.

@@ -88,6 +88,17 @@ func (v *View) mayInheritFault(self, other *Health) bool {
 	return !v.ownsSlots(self.Name) && self.Healthy <= rejoinWait(m)
 }
 
+// IsRebalancing reports whether slots are moving, a region has yet to rejoin, or the watcher's region has no slots.
+// The regions then do unequal work, so late calls in one of them say less about its health.
+func (v *View) IsRebalancing() bool {
+	for _, m := range v.Roster.Regions {
+		if m.State != Current {
+			return true
+		}
+	}
+	return len(v.Moving) > 0 || !v.ownsSlots(v.Self)
+}
+
 // absence says why a region serves nobody, or returns "". Nothing is gained by waiting for a drained one.
 func (v *View) absence(h *Health) string {
 	isDrained := v.isDrained(h.Name)
@@ -112,10 +123,12 @@ func (v *View) outranks(self, other *Health) bool {
 	switch {
 	case !v.isCurrent(other.Name):
 		return true
+	case v.isKeptOut(self.Name) != v.isKeptOut(other.Name):
+		return v.isKeptOut(other.Name)
+	case lead.Abs() >= clearLead: // A drained region serves if the other cannot, and would have to wait longer once it is out.
+		return lead > 0
 	case v.isDrained(self.Name) != v.isDrained(other.Name):
 		return v.isDrained(other.Name)
-	case lead.Abs() >= clearLead:
-		return lead > 0
 	case v.ownsSlots(self.Name) != v.ownsSlots(other.Name):
 		return v.ownsSlots(self.Name)
 	}

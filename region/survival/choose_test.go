@@ -140,6 +140,61 @@ func TestAFaultThatFollowsTheTrafficIsSharedBeforeTheSurvivorIsReplaced(t *testi
 	}
 }
 
+// West's calls go bad after a minute.
+func TestLateCallsCountLessOnASaturatedMachineWhileTheRegionsRebalance(t *testing.T) {
+	late := calls("west", "ledger", 0, 100)
+	failing := Part{Kind: Participant, Region: "west", Name: "ledger", Calls: Calls{Failed: 100, Demand: 100}}
+	settled := func(*View) {}
+	moving := func(v *View) { v.Moving = []string{"east", "west"} }
+	rejoining := func(v *View) { v.Roster = *v.Roster.with("north", Member{State: Joining}) }
+	idle := func(v *View) {
+		for i := range v.Owners {
+			v.Owners[i].Region = "west"
+		}
+	}
+	for name, c := range map[string]struct {
+		west                          Part
+		arrange                       func(*View)
+		saturatedUntil, replacedAfter int
+	}{
+		"with spare CPU":         {late, moving, 0, 5},
+		"while settled":          {late, settled, 600, 5},
+		"during a move":          {late, moving, 600, 121},
+		"during a rejoin":        {late, rejoining, 600, 121},
+		"as an idle region sees": {late, idle, 600, 121},
+		"after the saturation":   {late, moving, 80, 29},
+		"failed calls":           {failing, moving, 600, 5},
+		"a late store":           {Part{Kind: Store, Calls: Calls{Late: 10}}, moving, 600, 5},
+	} {
+		t.Run(name, func(t *testing.T) {
+			const faultAt = 60
+			v := healthyView()
+			v.Self = "east"
+			c.arrange(v)
+			var detector Detector
+			replacedAfter := 0
+			for second := 0; second < 600 && replacedAfter == 0; second++ {
+				west := calls("west", "ledger", 100, 0)
+				if second >= faultAt {
+					west = c.west
+				}
+				reports := []Report{
+					{Region: "east", Member: "east", Beat: uint64(second), Parts: []Part{calls("east", "ledger", 5, 0)}},
+					{Region: "west", Member: "west", Beat: uint64(second), Parts: []Part{west}},
+				}
+				v.Regions = detector.Read(Reading{Self: "east", Regions: names[:2], Reports: reports, Elapsed: time.Second, Roster: v.Roster,
+					IsSaturated: second < c.saturatedUntil, IsRebalancing: v.IsRebalancing()})
+				if len(Choose(*v)) > 0 {
+					replacedAfter = second + 1 - faultAt
+				}
+			}
+			if replacedAfter != c.replacedAfter {
+				t.Errorf("west is replaced after %d s, want %d s", replacedAfter, c.replacedAfter)
+			}
+		})
+	}
+}
+
 func TestARegionVanishesOnlyIfItsPingsAndReportsStopTogether(t *testing.T) {
 	for name, c := range map[string]struct {
 		answers func(tick int) bool
@@ -176,7 +231,7 @@ func TestARestartIsNoLinkFault(t *testing.T) {
 	east := Health{Name: "east", Reports: []Report{{Unreachable: []string{"west"}}}}
 	for hasRecentStop, want := range map[bool]float64{false: 1, true: 0} {
 		west := Health{Name: "west", Reports: []Report{{}}, hasRecentStop: hasRecentStop}
-		if got := measure([]Health{east, west}, 0).linkLoss(&east, &west); got != want {
+		if got := measure([]Health{east, west}, 0, false).linkLoss(&east, &west); got != want {
 			t.Errorf("with a recent stop %t: got %v, want %v", hasRecentStop, got, want)
 		}
 	}
@@ -184,9 +239,10 @@ func TestARestartIsNoLinkFault(t *testing.T) {
 
 func TestDecideStop(t *testing.T) {
 	for want, change := range map[Stop]func(*View){
-		AwaitDrain:     func(*View) {},
-		StopBesidePeer: func(v *View) { v.Regions[0].Leaving = false },
-		StopUndrained:  func(v *View) { v.Regions[1].Leaving = true },
+		AwaitDrain:            func(*View) {},
+		StopBesidePeer:        func(v *View) { v.Regions[0].Leaving = false },
+		StopUndrained:         func(v *View) { v.Regions[1].Leaving = true },
+		StopUnlessHeirReports: func(v *View) { v.Regions[1] = Health{Name: "west", Restarting: true, Leaving: true} },
 		StopDrained: func(v *View) {
 			v.Roster.Regions["east"] = Member{Covered: true}
 			for n := range v.Owners {

@@ -33,6 +33,8 @@ const (
 	Recover Kind = "recover"
 	// Admit waits until the region has reached the others' heads, and has every account definition.
 	Admit Kind = "admit"
+	// SetAside lets the watcher's region continue without some databases. It compares the roster.
+	SetAside Kind = "set databases aside in"
 	// FailBack moves the region's slots back to it.
 	FailBack Kind = "fail back"
 	// Drain notes the region's slots in Intentions.Homes, and hands them to the watcher's. It aborts a move to the region.
@@ -46,6 +48,8 @@ type Action struct {
 	Kind   Kind
 	Region string
 	Why    string
+	// Databases has the names for SetAside, joined by commas.
+	Databases string
 	// Then, unless nil, replaces the roster once the work has succeeded, if the roster is still the one of the View.
 	Then *Roster
 }
@@ -100,12 +104,15 @@ func Decide(v View) Action {
 		return Action{Kind: Record, Why: "a manual failover or a restore of the arbiter has ended the protection", Then: &Roster{Phase: Entering}}
 	}
 	if !v.isCurrent(v.Self) {
-		return v.promote()
+		if action := v.promote(); action.Kind != Wait {
+			return action
+		}
+		return v.setAside()
 	}
 	if choices := Choose(v); len(choices) > 0 {
 		return v.depose(choices[0])
 	}
-	for _, step := range []func(*Health) Action{v.continueTaking, v.takeSlots, v.finishTaking, v.takeStranded, v.trim, v.rejoin, v.drain, v.failBack, v.completeMove, v.rebuild} {
+	for _, step := range []func(*Health) Action{v.continueTaking, v.takeSlots, v.finishTaking, v.takeStranded, v.noteCheckpoints, v.trim, v.rejoin, v.drain, v.failBack, v.completeMove, v.rebuild} {
 		for i := range v.Regions {
 			if action := step(&v.Regions[i]); action.Kind != Wait {
 				return action
@@ -165,6 +172,29 @@ func (v *View) everyCoordinator(wants bool) bool {
 	})
 }
 
+// allStoreCheckpoints needs a report from every coordinator of every region.
+func (v *View) allStoreCheckpoints() bool {
+	return !slices.ContainsFunc(v.Regions, func(h Health) bool {
+		return !h.all(func(r Report) bool { return r.Checkpoints && r.Peers <= len(h.Reports) })
+	})
+}
+
+// noteCheckpoints keeps Roster.Checkpoints true to an upgrade, or to its rollback.
+func (v *View) noteCheckpoints(h *Health) Action {
+	hasOlderRelease := slices.ContainsFunc(h.Reports, func(r Report) bool { return !r.Checkpoints })
+	changed := v.Roster
+	switch {
+	case !v.leads():
+	case changed.Checkpoints && hasOlderRelease:
+		changed.Checkpoints = false
+		return Action{Kind: Record, Region: h.Name, Why: "a coordinator stores no checkpoints", Then: &changed}
+	case !changed.Checkpoints && v.allStoreCheckpoints():
+		changed.Checkpoints = true
+		return Action{Kind: Record, Why: "every coordinator stores checkpoints", Then: &changed}
+	}
+	return Action{}
+}
+
 func (v *View) isSettled() bool {
 	return len(v.Moving) == 0 && !slices.ContainsFunc(v.Owners[:], func(o slot.Owner) bool { return o.Status != slot.Active || o.Lost != 0 })
 }
@@ -185,7 +215,7 @@ func (v *View) enter() Action {
 	case !AllStrict(v.Owners):
 		return Action{Kind: Raise, Why: "every decision must be global"}
 	case covers(v.Regions, v.Owners, func(r Report) []int { return r.Protected }):
-		protected := &Roster{Phase: On}
+		protected := &Roster{Phase: On, Checkpoints: v.allStoreCheckpoints()}
 		for _, h := range v.Regions {
 			protected = protected.with(h.Name, Member{State: Current})
 		}
@@ -325,7 +355,7 @@ func (v *View) failBack(h *Health) Action {
 	switch {
 	// Another region decides, because a region's own watcher sees neither its links nor whether others serve better.
 	case v.heirOf(h.Name) != v.Self || m.State != Current || isRecovering || awaitsOtherMove || v.isDrained(h.Name) || v.Intentions.AutomationOff:
-	case hasSlotsAway && v.hasWaitedForFailback(h):
+	case hasSlotsAway && v.hasWaitedForFailback(h) && !h.sparesAny():
 		m.Displaced = false
 		m.PassedProbes = false
 		return Action{Kind: FailBack, Region: h.Name, Why: "it is current and healthy", Then: v.Roster.with(h.Name, m)}
@@ -380,7 +410,7 @@ func (v *View) Outdates(running Action) bool {
 	// A region that has stood in for a slow leader gives way. Two recoveries would each cancel the other's seed.
 	leader := slices.IndexFunc(v.Regions, v.canAct)
 	isOutranked := leader >= 0 && leader < v.index(v.Self)
-	if isReplaced := watcher != "" && watcher != v.Member; isReplaced || v.Roster.IsOut(v.Self) && running.Kind != Promote {
+	if isReplaced := watcher != "" && watcher != v.Member; isReplaced || v.Roster.IsOut(v.Self) && running.Kind != Promote && running.Kind != SetAside {
 		return true
 	}
 	switch running.Kind {

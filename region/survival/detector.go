@@ -37,6 +37,10 @@ const (
 	ownReports      = time.Second
 	// provenAfter is how long a survivor must serve well to show that it can carry the traffic that it has taken over.
 	provenAfter = 2 * Window
+	// strainEcho is how long the calls that a strain has delayed may still be reported as late.
+	strainEcho = 2 * Window
+	// strainedWeight is the weight of late calls during a strain or a congestion. It is not 0, because that may have nothing to do with them.
+	strainedWeight = float64(MoveCost) / float64(sharingTime)
 )
 
 // Reading is one round of a watcher.
@@ -51,7 +55,14 @@ type Reading struct {
 	Roster  Roster
 	// Pulses has the observer's pings of the other regions.
 	Pulses map[string]Pulse
+	// IsSaturated means that the observer's machine has had no CPU time to spare during the last Window.
+	IsSaturated bool
+	// IsRebalancing is View.IsRebalancing.
+	IsRebalancing bool
 }
+
+// isStrained reports whether a failover would only add to the observer's work, so that it would serve the traffic no sooner.
+func (r Reading) isStrained() bool { return r.IsSaturated && r.IsRebalancing }
 
 // Detector keeps what one observer remembers between readings. The zero value is ready. It is not safe for concurrent use.
 type Detector struct {
@@ -59,7 +70,10 @@ type Detector struct {
 	regions map[string]Health
 	// steady is for how long the readings have come without an unusual gap.
 	steady time.Duration
-	peak   int
+	// strainedFor is how much longer the latest Reading.isStrained counts.
+	strainedFor time.Duration
+	congestion  congestion
+	peak        int
 }
 
 type beat struct {
@@ -93,8 +107,9 @@ func (d *Detector) Read(r Reading) []Health {
 			}
 		}
 	}
-	traffic := measure(all, d.peak)
+	traffic := measure(all, d.peak, d.congestion.excusesLateness())
 	d.peak = traffic.peak
+	d.congestion.observe(r, all, traffic, elapsed)
 	now := map[string]Health{}
 	for i := range all {
 		d.compare(&all[i], all, traffic, r, elapsed)
@@ -107,6 +122,10 @@ func (d *Detector) Read(r Reading) []Health {
 // advance ages the reports, and returns the time that counts as elapsed.
 func (d *Detector) advance(r Reading) time.Duration {
 	elapsed, hasGap := max(r.Elapsed, time.Nanosecond), r.Elapsed > longestGap
+	d.strainedFor = max(0, d.strainedFor-elapsed)
+	if r.isStrained() {
+		d.strainedFor = strainEcho
+	}
 	d.steady = lasting(r.Elapsed <= usualGap, d.steady, elapsed)
 	beats := map[string]beat{}
 	for _, report := range r.Reports {
@@ -125,10 +144,14 @@ func (d *Detector) advance(r Reading) time.Duration {
 func (d *Detector) gather(region string, r Reading, elapsed time.Duration) Health {
 	last := d.regions[region]
 	h := Health{Name: region, Silent: last.Silent + elapsed, Restarting: last.Restarting, Leaving: last.Leaving && last.Restarting}
+	h.lastUsage = last.lastUsage
 	hasFreshReport := false
 	for _, report := range r.Reports {
 		if report.Region != region {
 			continue
+		}
+		if len(report.Usage) > 0 {
+			h.lastUsage = report.Usage
 		}
 		b := d.beats[report.Member]
 		hasFreshReport = hasFreshReport || b.unchanged < vanishedReports
@@ -155,6 +178,7 @@ func (d *Detector) gather(region string, r Reading, elapsed time.Duration) Healt
 	}
 	h.Failing = lasting(h.all(func(r Report) bool { return r.FailingStore != "" || r.FailingService != "" }), last.Failing, elapsed)
 	h.StoreFailing = lasting(h.all(func(r Report) bool { return r.FailingStore != "" }), last.StoreFailing, elapsed)
+	h.timeLacking(last.lacking, elapsed)
 	lacksService := h.Failing > 2*MoveCost && h.all(func(r Report) bool { return r.LacksService })
 	h.hasLackedService = r.Roster.IsOut(region) && (last.hasLackedService || lacksService)
 	return h
@@ -175,9 +199,10 @@ func (d *Detector) compare(h *Health, all []Health, traffic traffic, r Reading, 
 			continue
 		}
 		h.CutOff[other.Name] = lasting(h.isCutOffFrom(*other), last.CutOff[other.Name], elapsed)
-		disadvantage, linkLoss := traffic.disadvantage(h, other), traffic.linkLoss(h, other)
+		disadvantage, linkLoss := traffic.disadvantage(h, other, 1), traffic.linkLoss(h, other)
 		if other.Name == r.Self {
-			isHealthy = isHealthy && disadvantage < leastLoss && linkLoss < leastLoss
+			hasLostTooMuch := disadvantage > 0 && last.Worse[other.Name] >= MoveCost // Small losses add up too.
+			isHealthy = isHealthy && disadvantage < leastLoss && linkLoss < leastLoss && !hasLostTooMuch
 			// A region without traffic has few calls, so each bad one counts against one that has served badly before.
 			isOnProbation := r.Roster.IsOut(h.Name) && r.Roster.Regions[h.Name].Relapses > 0
 			isHealthy = isHealthy && (!isOnProbation || !traffic.hasBadCall(h, other))
@@ -187,6 +212,9 @@ func (d *Detector) compare(h *Health, all []Health, traffic traffic, r Reading, 
 		}
 		if h.Name == r.Self {
 			isHealthy = isHealthy && disadvantage < leastLoss
+		}
+		if d.strainedFor > 0 && other.Name == r.Self {
+			disadvantage = traffic.disadvantage(h, other, strainedWeight)
 		}
 		h.Worse[other.Name] = accrue(last.Worse[other.Name], disadvantage, elapsed)
 		if !r.Roster.IsOut(other.Name) {

@@ -34,13 +34,17 @@ type Health struct {
 	// Both are in time during which everything failed, and they are 0 while the region is out.
 	Worse, LinkLoss map[string]time.Duration
 
+	// lacking is how long each of its participants has given no answer.
+	lacking map[string]time.Duration
+	// lastUsage is its latest Report.Usage that was not empty, also while it is silent.
+	lastUsage map[string]int
 	// hasRecentStop means that one of its coordinators has stopped in order within RestartingFor.
 	hasRecentStop bool
 	// hasLackedService means that a server has been down for a while since the region was put out.
 	hasLackedService bool
 	// servedWell is how long it has served its calls in time while the observer's slots were away. It no longer falls once it is provenAfter.
 	servedWell time.Duration
-	// isOverloaded means that many of its calls are late, and that its demand explains it.
+	// isOverloaded means that many of its calls are late, and that its demand or a congestion explains it.
 	isOverloaded bool
 }
 

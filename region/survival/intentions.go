@@ -143,6 +143,8 @@ const (
 	StopBesidePeer
 	// StopUndrained means that no other region could take its slots.
 	StopUndrained
+	// StopUnlessHeirReports is StopUndrained while a region has no report. One that has just become ready may not have reported yet.
+	StopUnlessHeirReports
 )
 
 // DecideStop is for a watcher whose own report has Leaving.
@@ -157,8 +159,12 @@ func DecideStop(v View) Stop {
 		return StopBesidePeer
 	case v.Roster.IsOut(v.Self) && !v.isInvolved(v.Self):
 		return StopDrained
-	case v.Roster.Phase != On || !slices.ContainsFunc(v.Regions, isHeir):
+	case v.Roster.Phase != On:
 		return StopUndrained
+	case slices.ContainsFunc(v.Regions, isHeir):
+		return AwaitDrain
+	case slices.ContainsFunc(v.Regions, func(h Health) bool { return len(h.Reports) == 0 }):
+		return StopUnlessHeirReports
 	}
-	return AwaitDrain
+	return StopUndrained
 }

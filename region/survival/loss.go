@@ -33,21 +33,31 @@ func accrue(record time.Duration, loss float64, elapsed time.Duration) time.Dura
 // route leads from one region's coordinators to a participant in another region, or in the same.
 type route struct{ from, to, participant string }
 
+// instance is a participant in one region.
+type instance struct{ region, participant string }
+
 // traffic sums the reports of one reading.
 type traffic struct {
 	calls map[route]Calls
 	// usage counts the recent calls by participant, and busiest is its highest count.
 	usage   map[string]int
 	busiest int
-	// overloaded has the regions whose lateness is excused, because a move would only carry it to another.
-	overloaded map[string]bool
+	// overloaded has the weight of late calls in each region whose lateness a move would only carry to another.
+	overloaded map[string]float64
+	// completing has the participants that complete real calls, however late.
+	completing map[instance]bool
+	// spared has the participants that do not count against their own region.
+	spared map[instance]bool
 	// servesWell has the regions whose participants receive real calls, and answer them in time.
 	servesWell map[string]bool
 	peak       int
 }
 
-func measure(regions []Health, peak int) traffic {
-	t := traffic{calls: map[route]Calls{}, usage: map[string]int{}, overloaded: map[string]bool{}, servesWell: map[string]bool{}, peak: peak}
+func measure(regions []Health, peak int, isCongested bool) traffic {
+	t := traffic{
+		calls: map[route]Calls{}, usage: map[string]int{}, peak: peak,
+		overloaded: map[string]float64{}, completing: map[instance]bool{}, servesWell: map[string]bool{}, spared: map[instance]bool{},
+	}
 	received := map[string]Calls{}
 	for _, h := range regions {
 		for _, r := range h.Reports {
@@ -63,6 +73,12 @@ func measure(regions []Health, peak int) traffic {
 				if p.Kind == Participant {
 					addTo(t.calls, route{h.Name, p.Region, p.Name}, p.Calls)
 					addTo(received, p.Region, p.Calls)
+					if p.Spared {
+						t.spared[instance{p.Region, p.Name}] = true
+					}
+					if p.Served > 0 {
+						t.completing[instance{p.Region, p.Name}] = true
+					}
 				}
 			}
 		}
@@ -75,9 +91,28 @@ func measure(regions []Health, peak int) traffic {
 	}
 	for region, c := range received {
 		isAbovePeak := c.Demand > leastOverload && float64(c.Demand) > overloadFactor*float64(t.peak)
-		t.overloaded[region] = isAbovePeak && c.Served > 0
+		switch {
+		case c.Served == 0:
+		case isAbovePeak:
+			t.overloaded[region] = 0
+		case isCongested:
+			t.overloaded[region] = strainedWeight
+		}
 	}
 	return t
+}
+
+func (t traffic) isOverloaded(region string) bool {
+	_, isOverloaded := t.overloaded[region]
+	return isOverloaded
+}
+
+// lateWeight returns the weight of the late calls to one part of a region. No overload explains a part that hangs.
+func (t traffic) lateWeight(region string, isHung bool) float64 {
+	if isHung || !t.isOverloaded(region) {
+		return 1
+	}
+	return t.overloaded[region]
 }
 
 func addTo[K comparable](sums map[K]Calls, key K, c Calls) {
@@ -119,6 +154,7 @@ func (t traffic) weight(participant string) float64 {
 }
 
 // storeLoss is that of the region's best coordinator, because it takes the slots of one that has lost its stores.
+// excusesLateness does not apply to a store whose probes time out.
 func (t traffic) storeLoss(h *Health, excusesLateness bool) float64 {
 	best := 1.0
 	for _, r := range h.Reports {
@@ -129,7 +165,7 @@ func (t traffic) storeLoss(h *Health, excusesLateness bool) float64 {
 			case p.Cause == Down, p.Cause == Outdated, p.Cause == Unattended && !h.hasRecentStop:
 				worst = 1
 			default:
-				worst = max(worst, badShare(p.Calls, excusesLateness))
+				worst = max(worst, badShare(p.Calls, excusesLateness && p.Cause != TimedOut))
 			}
 		}
 		best = min(best, worst)
@@ -148,14 +184,20 @@ func (t traffic) routes(from, to string) (found []route) {
 	return found
 }
 
-// ownLoss returns the share of its traffic that a region loses in parts that work better in a peer.
-func (t traffic) ownLoss(h, peer *Health) float64 {
-	isExcused := t.overloaded[h.Name]
-	loss := excess(t.storeLoss(h, isExcused), t.storeLoss(peer, false))
+// ownLoss returns the share of its traffic that a region loses in parts that work better in a peer. mostWeight limits that of late calls to participants.
+// A spared participant is no reason to put its region out, but it is one against moving slots there.
+func (t traffic) ownLoss(h, peer *Health, mostWeight float64, countsSpared bool) float64 {
+	peersStores := t.storeLoss(peer, false)
+	loss := max(excess(t.storeLoss(h, true), peersStores), t.lateWeight(h.Name, false)*excess(t.storeLoss(h, false), peersStores))
 	for _, r := range t.routes(h.Name, h.Name) {
+		if !countsSpared && t.spared[instance{h.Name, r.participant}] {
+			continue
+		}
 		peers := t.calls[route{peer.Name, peer.Name, r.participant}]
 		failed := excess(badShare(t.calls[r], true), badShare(peers, true)) // A slow peer is still better than a dead part.
-		loss += t.weight(r.participant) * max(failed, excess(badShare(t.calls[r], isExcused), badShare(peers, false)))
+		late := excess(badShare(t.calls[r], false), badShare(peers, false))
+		lateWeight := min(mostWeight, t.lateWeight(h.Name, !t.completing[instance{h.Name, r.participant}]))
+		loss += t.weight(r.participant) * max(failed, lateWeight*late)
 	}
 	return loss
 }
@@ -163,24 +205,24 @@ func (t traffic) ownLoss(h, peer *Health) float64 {
 // isStrained reports whether an overload makes many of a region's calls late.
 func (t traffic) isStrained(region string) bool {
 	isLate := func(r route) bool { return badShare(t.calls[r], false) > 0 }
-	return t.overloaded[region] && slices.ContainsFunc(t.routes(region, region), isLate)
+	return t.isOverloaded(region) && slices.ContainsFunc(t.routes(region, region), isLate)
 }
 
 // hasBadCall reports whether any call to a participant in use was late or has failed in a region, and none in a peer.
 func (t traffic) hasBadCall(h, peer *Health) bool {
 	return slices.ContainsFunc(t.routes(h.Name, h.Name), func(r route) bool {
 		own, peers := t.calls[r], t.calls[route{peer.Name, peer.Name, r.participant}]
-		return t.weight(r.participant) > 0 && own.Late+own.Failed > 0 && peers.Late+peers.Failed == 0
+		return t.weight(r.participant) > 0 && !t.spared[instance{h.Name, r.participant}] && own.Late+own.Failed > 0 && peers.Late+peers.Failed == 0
 	})
 }
 
 // disadvantage returns the share of a region's traffic that another would save. It is negative if the other is worse.
 // A region without reports has none, because its silence is judged apart.
-func (t traffic) disadvantage(h, other *Health) float64 {
+func (t traffic) disadvantage(h, other *Health, mostWeight float64) float64 {
 	if len(h.Reports) == 0 || len(other.Reports) == 0 {
 		return 0
 	}
-	return min(1, t.ownLoss(h, other)-t.ownLoss(other, h))
+	return min(1, t.ownLoss(h, other, mostWeight, false)-t.ownLoss(other, h, 1, true))
 }
 
 // linkLoss returns the share of the traffic between two regions that is lost on the way, in the worse direction.
@@ -197,7 +239,7 @@ func (t traffic) lossOnTheWay(from, to *Health) (loss float64) {
 	if len(to.Reports) == 0 || to.isStopping() || to.Failing > 0 && len(to.Reports[0].Parts) == 0 {
 		return 0
 	}
-	isExcused := t.overloaded[from.Name] || t.overloaded[to.Name]
+	isExcused := t.isOverloaded(from.Name) || t.isOverloaded(to.Name)
 	for _, r := range t.routes(from.Name, to.Name) {
 		remote, local := t.calls[r], t.calls[route{to.Name, to.Name, r.participant}]
 		if remote.Late+remote.Failed > 1 { // No probe shares this route, so a single call would be all of it.

@@ -3,6 +3,7 @@ package survival
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/lockstep-tx/lockstep/region/slot"
@@ -34,6 +35,20 @@ func Obstacle(roster Roster, owners *slot.Map, regions []Health) string {
 		return ""
 	}
 	return strings.Join(append(unfit, "no second region is ready to take over"), "; ")
+}
+
+// WithoutDispensable returns the regions as if their Dispensable participants worked, and one sentence for each of those.
+func WithoutDispensable(regions []Health) (working []Health, exceptions []string) {
+	working = slices.Clone(regions)
+	for i, h := range regions {
+		names := Dispensable(h.Name, regions)
+		if len(names) == 0 || !h.all(func(r Report) bool { return r.FailingStore == "" }) {
+			continue
+		}
+		working[i].Failing = 0
+		exceptions = append(exceptions, fmt.Sprintf("%s cannot use its database of %s", h.Name, strings.Join(names, " and ")))
+	}
+	return working, exceptions
 }
 
 func enteringObstacle(v *View) string {

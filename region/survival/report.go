@@ -28,6 +28,8 @@ type Report struct {
 	Peak int `json:"peak,omitempty"`
 	// FollowsIntentions is false for a coordinator of an older release, which ignores drains and the other Intentions.
 	FollowsIntentions bool `json:"follows_intentions,omitempty"`
+	// Checkpoints is false for a coordinator of an older release, which stores no positions of databases in the arbiter.
+	Checkpoints bool `json:"checkpoints,omitempty"`
 	// FailingStore names its etcd or journal, and FailingService a replicated participant, if that commits nothing.
 	FailingStore   string `json:"failing_store,omitempty"`
 	FailingService string `json:"failing_service,omitempty"`
@@ -96,6 +98,8 @@ type Part struct {
 	Region string   `json:"region"`
 	Name   string   `json:"name"`
 	Cause  Cause    `json:"cause,omitempty"`
+	// Spared means that its region has no slots, and may rejoin or be promoted without it.
+	Spared bool `json:"spared,omitempty"`
 	Calls
 }
 

@@ -83,6 +83,8 @@ type Member struct {
 type Roster struct {
 	Phase   Phase             `json:"phase,omitempty"`
 	Regions map[string]Member `json:"regions,omitempty"`
+	// Checkpoints means that every coordinator has Report.Checkpoints. An older one drops it when it writes the roster.
+	Checkpoints bool `json:"checkpoints,omitempty"`
 }
 
 // in returns the entry for another state than Out.
@@ -98,7 +100,7 @@ func (m Member) in(state State) Member {
 }
 
 func (r Roster) with(region string, m Member) *Roster {
-	changed := Roster{Phase: r.Phase, Regions: map[string]Member{}}
+	changed := Roster{Phase: r.Phase, Checkpoints: r.Checkpoints, Regions: map[string]Member{}}
 	maps.Copy(changed.Regions, r.Regions)
 	changed.Regions[region] = m
 	return &changed

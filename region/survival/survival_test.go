@@ -191,7 +191,7 @@ func TestCheckTakeover(t *testing.T) {
 	} {
 		owners := healthyView().Owners
 		owners[9].Strict = c.strict
-		roster := Roster{c.phase, map[string]Member{"west": {State: c.from}, "east": {State: c.to}}}
+		roster := Roster{Phase: c.phase, Regions: map[string]Member{"west": {State: c.from}, "east": {State: c.to}}}
 		if err := roster.CheckTakeover("west", "east", owners); (err == nil) != c.allowed {
 			t.Errorf("%+v: got %v", c, err)
 		}
@@ -318,7 +318,7 @@ func TestAStalledRegionIsAnObstacle(t *testing.T) {
 func TestMayRemove(t *testing.T) {
 	current, trimmed := Member{State: Current}, Member{Trimmed: true}
 	for members, want := range map[[2]Member]bool{{current, current}: true, {current, trimmed}: true, {current, {Covered: true}}: false, {trimmed, current}: false} {
-		if got := (Roster{On, map[string]Member{"east": members[0], "west": members[1]}}).MayRemove("east", names[:2]); got != want {
+		if got := (Roster{Phase: On, Regions: map[string]Member{"east": members[0], "west": members[1]}}).MayRemove("east", names[:2]); got != want {
 			t.Errorf("%+v: got %v", members, got)
 		}
 	}

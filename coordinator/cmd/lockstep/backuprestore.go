@@ -60,10 +60,23 @@ func (c *restoreRegionCmd) Run(e *env) error {
 		if c.DryRun {
 			return out.finish(l.CheckTarget(e.ctx, target, mode), dryRunPassed, "")
 		}
+		if mode != backup.Standalone {
+			if err := c.endCover(e, l, target, mode); err != nil {
+				return fmt.Errorf("%w; nothing was changed", err)
+			}
+		}
 		restored, err := l.RestoreRegion(e.ctx, target, mode)
 		result, command := c.nextSteps(cfg, mode, target.RegionIndex == 0, restored)
 		return out.finish(err, result, command)
 	})
+}
+
+// endCover checks the target first, so that a restore that is refused leaves the region promotable.
+func (c *restoreRegionCmd) endCover(e *env, l *backup.Local, target backup.Target, mode backup.Mode) error {
+	if err := l.CheckTarget(e.ctx, target, mode); err != nil {
+		return err
+	}
+	return c.regions().with(e, func(e *env, o *opened) error { return o.Membership().PrepareRestore(e.ctx, actor(""), c.Region) })
 }
 
 // mode chooses how to restore, and checks that the deployment's state allows it. It sets the target's index.

@@ -193,6 +193,9 @@ func printAccounts(e *env, regions []control.Region) {
 		if len(v.Blocked) > 0 {
 			fmt.Fprintf(e.out, "blocked accounts in %s (docs/runbooks/handover-stuck.md): %s\n", v.Region, control.AccountList(v.Blocked))
 		}
+		if len(v.Waiting) > 0 {
+			fmt.Fprintf(e.out, "waiting rows in %s (docs/reference/sidecar-tables.md#waiting-rows): %s\n", v.Region, control.AccountList(v.Waiting))
+		}
 		if problems := control.IncompleteIn(v.Region, regions...); len(problems) > 0 {
 			fmt.Fprintf(e.out, "incomplete accounts in %s: %s\n", v.Region, control.AccountList(problems))
 		}

@@ -97,7 +97,7 @@ func leftOf(t *testing.T, members int) *world {
 				Epoch uint64
 			}
 		}
-		if err := json.NewDecoder(r.Body).Decode(&in); err != nil {
+		if err := json.NewDecoder(r.Body).Decode(&in); err != nil && r.Context().Err() == nil {
 			t.Error(err)
 		}
 		out := map[string]any{}
@@ -106,7 +106,8 @@ func leftOf(t *testing.T, members int) *world {
 			marks = append(marks, map[string]any{"slot": s.Slot, "epoch": s.Epoch, "seq": 7, "chain": strings.Repeat("ab", 32)})
 		}
 		out["marks"] = marks
-		if err := json.NewEncoder(rw).Encode(out); err != nil {
+		// A test may end while its failover runs, which cancels this request.
+		if err := json.NewEncoder(rw).Encode(out); err != nil && r.Context().Err() == nil {
 			t.Error(err)
 		}
 	})

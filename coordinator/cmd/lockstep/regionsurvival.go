@@ -12,7 +12,9 @@ func printSurvival(e *env, s *control.Survival) error {
 		return nil
 	}
 	answer := "yes"
-	if !s.Survives {
+	if s.Partly {
+		answer = "partly; " + s.Why
+	} else if !s.Survives {
 		answer = "no; " + s.Why
 	} else if len(s.Pinned) > 0 {
 		answer += ", except for the pinned accounts of " + strings.Join(s.Pinned, ", ")

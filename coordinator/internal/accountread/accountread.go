@@ -3,10 +3,8 @@ package accountread
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"net/http"
-	"net/url"
 	"slices"
 	"strings"
 	"sync"
@@ -18,8 +16,8 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/lockstep-tx/lockstep/coordinator/api/apipb"
+	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/region/batching"
-	"github.com/lockstep-tx/lockstep/region/protocol"
 	"github.com/lockstep-tx/lockstep/region/registry"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
@@ -49,8 +47,10 @@ type Server struct {
 	Heard func() int64
 	// Count, unless nil, gets the result of each read in a region. A caller that leaves at once is not counted.
 	Count func(database, region string, took time.Duration, err error)
-	// MoveWait is how long a read waits for accounts that are moving under --survive region.
+	// MoveWait is how long a read waits under --survive region for accounts that are moving, and for confirms.
 	MoveWait time.Duration
+	// Do is engine.Runner.Do. If it is nil, a read does not wait for confirms.
+	Do func(context.Context, engine.Request) (engine.Reply, error)
 
 	mergers   sync.Map // endpoint to *batching.Merger
 	adopted   sync.Map // endpoint to *homeEpochs
@@ -79,18 +79,13 @@ func (s *Server) Read(ctx context.Context, in *apipb.ReadRequest) (*apipb.ReadRe
 	if s.MayRead != nil && !s.MayRead(ctx, participant) {
 		return nil, status.Errorf(codes.PermissionDenied, "the caller's tenant may not read these accounts; list it with lockstep participant set %s --tenant", participant.Name)
 	}
-	r := s.readSettled(ctx, in, participant)
-	if r.unconfirmed != nil {
-		for _, v := range r.values {
-			v.Value, v.Error = nil, r.unconfirmed.Error()
-		}
-	}
+	r, _ := s.readCommitted(ctx, in, participant)
 	return &apipb.ReadReply{Values: r.values}, nil
 }
 
 func (s *Server) readOnce(ctx context.Context, in *apipb.ReadRequest, participant *registry.Participant) reading {
 	r := reading{participant: participant, owners: s.Owners()}
-	r.values, r.isArriving = s.readAt(ctx, in, participant, r.owners)
+	s.readAt(ctx, in, &r)
 	if !in.GetProvisional() || !s.maySkipConfirmation(r.values) {
 		r.unconfirmed = s.confirm(ctx, r.owners, r.values)
 		return r
@@ -101,17 +96,21 @@ func (s *Server) readOnce(ctx context.Context, in *apipb.ReadRequest, participan
 	return r
 }
 
-// readAt asks the regions that owners name. A region's failure is in its values.
-func (s *Server) readAt(ctx context.Context, in *apipb.ReadRequest, participant *registry.Participant, owners *slot.Map) (all []*apipb.AccountValue, isArriving bool) {
-	all = s.route(in, owners)
+// readAt completes a reading from the regions that its owners name. A region's failure is in its values.
+func (s *Server) readAt(ctx context.Context, in *apipb.ReadRequest, r *reading) {
+	participant, owners := r.participant, r.owners
+	r.values = s.route(in, owners)
+	r.answers = map[string]*homeAnswer{}
 	byRegion := map[string][]*apipb.AccountValue{}
-	for _, v := range all {
+	for _, v := range r.values {
 		v.Format = uint32(participant.Format)
 		byRegion[v.Region] = append(byRegion[v.Region], v)
 	}
 	var wg sync.WaitGroup
 	var arriving atomic.Bool
 	for region, values := range byRegion {
+		answer := &homeAnswer{}
+		r.answers[region] = answer
 		wg.Go(func() {
 			began := time.Now()
 			var err error
@@ -122,8 +121,9 @@ func (s *Server) readAt(ctx context.Context, in *apipb.ReadRequest, participant 
 				arriving.Store(true)
 			}
 			if err == nil {
-				err = s.fetch(ctx, participant.Endpoints[region], values)
+				answer.accounts, err = s.fetch(ctx, participant.Endpoints[region], values)
 			}
+			answer.err = err
 			if took := time.Since(began); s.Count != nil && (ctx.Err() == nil || took > regionTimeout/2) {
 				s.Count(participant.DatabaseOf(slot.Of(values[0].GetAccount())).Name, region, took, err)
 			}
@@ -135,7 +135,7 @@ func (s *Server) readAt(ctx context.Context, in *apipb.ReadRequest, participant 
 		})
 	}
 	wg.Wait()
-	return all, arriving.Load()
+	r.isArriving = arriving.Load()
 }
 
 // maySkipConfirmation has no part in safety. A region that has lost the arbiter confirms, so that its clients fail before they hold money.
@@ -202,48 +202,4 @@ func distinctOwners(owners *slot.Map) (distinct []slot.Owner) {
 		}
 	}
 	return distinct
-}
-
-// fetch fills in values from one endpoint.
-func (s *Server) fetch(ctx context.Context, endpoint string, values []*apipb.AccountValue) error {
-	if !strings.HasPrefix(endpoint, "http") {
-		return errors.New("the participant has no HTTP endpoint in this region")
-	}
-	accounts := make([]string, len(values))
-	for i, v := range values {
-		accounts[i] = v.Account
-	}
-	found, err := s.readMerged(ctx, endpoint, accounts)
-	if err != nil {
-		return err
-	}
-	for _, v := range values {
-		v.Value = found[v.Account]
-	}
-	return nil
-}
-
-// readMerged is ask in a request that concurrent reads share.
-func (s *Server) readMerged(ctx context.Context, endpoint string, accounts []string) (map[string]json.RawMessage, error) {
-	ask := func(ctx context.Context, accounts []string) (map[string]json.RawMessage, error) {
-		return s.ask(ctx, endpoint, accounts)
-	}
-	merger, _ := s.mergers.LoadOrStore(endpoint, &batching.Merger[json.RawMessage]{Fetch: ask, Timeout: regionTimeout})
-	ctx, cancel := context.WithTimeout(ctx, regionTimeout)
-	defer cancel()
-	found, shared, err := merger.(*batching.Merger[json.RawMessage]).Read(ctx, accounts)
-	if _, unreachable := errors.AsType[*url.Error](err); err != nil && shared && !unreachable {
-		return ask(ctx, accounts) // The cause may be another read's account, or the size of the merged answer.
-	}
-	return found, err
-}
-
-func (s *Server) ask(ctx context.Context, endpoint string, accounts []string) (found map[string]json.RawMessage, _ error) {
-	// Idempotency-Key is not sent. It lets net/http resend the read if a pooled connection was closed.
-	header := http.Header{"Content-Type": {"application/json"}, "Idempotency-Key": nil}
-	client := protocol.Client{HTTP: s.HTTP, Endpoint: endpoint, Header: header, MaxBytes: maxAnswerBytes}
-	if err := client.Post(ctx, protocol.Read, accounts, &found); err != nil {
-		return nil, err
-	}
-	return found, nil
 }

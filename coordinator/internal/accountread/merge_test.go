@@ -46,10 +46,10 @@ func TestConcurrentReadsShareARequestButNotAFailure(t *testing.T) {
 				wg.Go(func() {
 					id := strconv.Itoa(i)
 					found, err := s.readMerged(t.Context(), "http://participant", []string{id, "hot"})
-					if (err != nil) != (id == damaged) || err == nil && found[id] == nil {
+					if (err != nil) != (id == damaged) || err == nil && found[id].State == nil {
 						t.Errorf("read %s: %v, %v", id, found, err)
 					}
-					if i > 0 && string(found["hot"]) == "1" {
+					if i > 0 && string(found["hot"].State) == "1" {
 						t.Errorf("read %s got the answer to a request that left before it began", id)
 					}
 				})

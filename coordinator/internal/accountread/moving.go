@@ -32,18 +32,24 @@ type reading struct {
 	participant *registry.Participant
 	owners      *slot.Map
 	values      []*apipb.AccountValue
+	answers     map[string]*homeAnswer // by region
 	// isArriving means that a search has found a database that has yet to adopt a slot.
 	isArriving bool
 	// unconfirmed says why the values may come from a deposed region.
 	unconfirmed error
 }
 
-// readSettled repeats a read while its accounts are moving. It returns the last attempt.
-func (s *Server) readSettled(ctx context.Context, in *apipb.ReadRequest, participant *registry.Participant) reading {
+// endOfWaiting returns when a read that begins now stops waiting.
+func (s *Server) endOfWaiting(ctx context.Context) time.Time {
 	end := time.Now().Add(s.MoveWait)
 	if deadline, isLimited := ctx.Deadline(); isLimited && deadline.Add(-replyTime).Before(end) {
-		end = deadline.Add(-replyTime)
+		return deadline.Add(-replyTime)
 	}
+	return end
+}
+
+// readArrived repeats a read while its accounts are moving. It returns the last attempt, without values that may come from a deposed region.
+func (s *Server) readArrived(ctx context.Context, in *apipb.ReadRequest, participant *registry.Participant, end time.Time) reading {
 	r := s.readOnce(ctx, in, participant)
 	if r.unconfirmed != nil && survival.EpochSum(s.Owners()) > survival.EpochSum(r.owners) { // The accounts may have a new home.
 		r = s.readOnce(ctx, in, participant)
@@ -51,6 +57,11 @@ func (s *Server) readSettled(ctx context.Context, in *apipb.ReadRequest, partici
 	arrived := map[int]bool{}
 	for time.Now().Before(end) && s.wasMoving(ctx, &r, arrived) && delay.Wait(ctx, movePoll) {
 		r = s.readOnce(ctx, in, participant)
+	}
+	if r.unconfirmed != nil {
+		for _, v := range r.values {
+			v.Value, v.Error = nil, r.unconfirmed.Error()
+		}
 	}
 	return r
 }

@@ -176,7 +176,11 @@ func (l *Local) addDump(ctx context.Context, db *database, f File) error {
 
 func readPositions(ctx context.Context, journalDB *database, positions map[int]map[int]uint64) error {
 	return journalDB.with(func(db *sql.DB) error {
-		return sqlrows.Each(ctx, db, "SELECT origin, slot, seq FROM lockstep_watermark WHERE seq > 0 UNION ALL SELECT origin, slot, seq FROM lockstep_published WHERE seq > 0", nil, func(rows *sql.Rows) error {
+		// A slot that was handed over while Kafka was down has a seal after its published position.
+		const query = `SELECT origin, slot, seq FROM lockstep_watermark WHERE seq > 0
+			UNION ALL SELECT origin, slot, seq FROM lockstep_published WHERE seq > 0
+			UNION ALL SELECT origin, slot, max(seq) FROM lockstep_event GROUP BY origin, slot`
+		return sqlrows.Each(ctx, db, query, nil, func(rows *sql.Rows) error {
 			var origin, n int
 			var seq uint64
 			if err := rows.Scan(&origin, &n, &seq); err != nil {

@@ -53,6 +53,8 @@ type tally struct {
 	usedAt  time.Time
 	// crowdedSince is when two calls were first waiting together since the last success. It is zero while none waits.
 	crowdedSince time.Time
+	// clearedAt is when a call last succeeded, or left none waiting. No later stall begins before that.
+	clearedAt time.Time
 	// stalls are the recent ones that have ended.
 	stalls []period
 }
@@ -133,6 +135,9 @@ func (c *Counter) begin(key Key, at time.Time, isProbe bool) *Call {
 	t.usedAt = at
 	if len(t.waiting) > 1 && t.crowdedSince.IsZero() {
 		t.crowdedSince = at
+		if t.clearedAt.After(at) { // A call that is noted after its end may have begun before other calls succeeded.
+			t.crowdedSince = t.clearedAt
+		}
 	}
 	if !isProbe {
 		t.add(at, survival.Calls{Demand: 1})
@@ -150,7 +155,7 @@ func (c *Call) End(outcome Outcome) {
 	delete(c.tally.waiting, c)
 	if outcome == Succeeded || len(c.tally.waiting) == 0 {
 		c.tally.stalls = append(c.tally.recentStalls(now), c.tally.stall(now)...)
-		c.tally.crowdedSince = time.Time{}
+		c.tally.crowdedSince, c.tally.clearedAt = time.Time{}, now
 	}
 	switch {
 	case now.After(lateAt):

@@ -43,6 +43,22 @@ func TestACallIsLateWhileItWaits(t *testing.T) {
 	})
 }
 
+func TestSlowReadsAmongTimelyCallsAreNoStall(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var c Counter
+		key := Key{survival.Participant, "east", "ledger"}
+		defer c.Begin(key).End(Neutral)
+		for range 30 {
+			time.Sleep(100 * time.Millisecond)
+			c.Note(key, 0, Succeeded)
+			c.Note(key, 2*time.Second, Succeeded)
+		}
+		if got := c.Parts()[0].StalledMillis; got != 0 {
+			t.Errorf("got a stall of %d ms, although a call succeeded every 100 ms", got)
+		}
+	})
+}
+
 func TestUsageHasOnlyTheLatestRealCalls(t *testing.T) {
 	var c Counter
 	c.Note(Key{Name: "retired"}, 0, Succeeded)

@@ -574,6 +574,7 @@ interface ApiRegion {
   blocked?: Array<PlaceAccountProblem> | null;
   blocked_error?: string;
   coordinators?: Array<AdminclientCoordinator> | null;
+  waiting?: Array<PlaceAccountProblem> | null;
   retention?: ApiRetentionStatus;
   components?: Array<HealthComponent> | null;
   at_risk?: Array<ApiAtRisk> | null;
@@ -743,6 +744,7 @@ interface ApiStatusChange {
 interface ApiSurvival {
   survives: boolean;
   why?: string;
+  partly?: boolean;
   regions?: Record<string, string> | null;
   problems?: Array<string> | null;
   pinned?: Array<string> | null;
@@ -1067,6 +1069,7 @@ interface ReplicaOriginStatus {
   heard_ms: number;
   kafka_error?: string;
   foreign_messages?: number;
+  reads_journal?: boolean;
   lag_events: number;
   lag_ms: number;
   open: number;

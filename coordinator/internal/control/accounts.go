@@ -75,11 +75,15 @@ func (s Accounts) accountChecks(ctx context.Context, r *Region, regions []Region
 	if err := s.checkAccounts(ctx, r.Region, owners, slots, verifyAccountsWait, allAccounts); err != nil {
 		checks[0].OK, checks[0].Text = false, err.Error()
 	}
-	passed, err := s.passed(ctx)
-	if err != nil {
+	passed, passedErr := s.passed(ctx)
+	left, err := s.spared(ctx)
+	if err := errors.Join(passedErr, err); err != nil {
 		return nil, err
 	}
-	if problems := slices.DeleteFunc(IncompleteIn(r.Region, regions...), passed.hasAccount); len(problems) > 0 {
+	isExcused := func(p place.AccountProblem) bool {
+		return passed.hasAccount(p) || slices.Contains(left.unchecked, p.Participant)
+	}
+	if problems := slices.DeleteFunc(IncompleteIn(r.Region, regions...), isExcused); len(problems) > 0 {
 		checks = append(checks, Check{Name: "replicas in " + r.Region, List: true, Text: "incomplete accounts: " + AccountList(problems)})
 	} else if passed.stall(r.Status) != "" {
 		checks = append(checks, Check{Name: "replicas in " + r.Region, Text: r.Status.ApplyStuck})
@@ -168,7 +172,7 @@ func (s Accounts) unadopted(ctx context.Context, region string, owners *slot.Map
 
 // adoptionAt asks one coordinator for its adoptions. An older version reports only the failed ones.
 func (s Accounts) adoptionAt(ctx context.Context, base string, owners *slot.Map) (status engine.AdoptionStatus, err error) {
-	err = s.Regions.CallAt(ctx, base, http.MethodGet, "/v1/region/accounts", &status)
+	status, err = s.readAdoptions(ctx, base)
 	if !adminclient.HasStatus(err, http.StatusNotFound) {
 		return status, err
 	}
@@ -231,32 +235,42 @@ func (s Accounts) checkEndpoints(ctx context.Context, region string) error {
 }
 
 // listAccounts collects the accounts that a region's movable participants list at a path. A participant may lack the route.
-func (s Accounts) listAccounts(ctx context.Context, region, path string, timeout time.Duration) (problems []place.AccountProblem, err error) {
+func (s Accounts) listAccounts(ctx context.Context, region, path string, timeout time.Duration) ([]place.AccountProblem, error) {
+	found, err := s.readAccountLists(ctx, region, path, timeout)
+	return found.Accounts, err
+}
+
+// accountLists is a participant's answer. Only that to protocol.Blocks has Waiting.
+type accountLists struct{ Accounts, Waiting []place.AccountProblem }
+
+func (s Accounts) readAccountLists(ctx context.Context, region, path string, timeout time.Duration) (found accountLists, err error) {
 	all, err := s.databases(ctx)
 	for _, p := range all {
 		if !p.Movable() || !strings.HasPrefix(p.Endpoints[region], "http") {
 			continue
 		}
-		var answer struct{ Accounts []place.AccountProblem }
+		var answer accountLists
 		if failed := s.getFromParticipant(ctx, p.Endpoints[region], path, timeout, &answer); failed != nil && !adminclient.HasStatus(failed, http.StatusNotFound) {
 			err = errors.Join(err, fmt.Errorf("the accounts of participant %s in %s could not be checked: %s", p.Name, region, text.Escape(failed.Error())))
 		}
-		for _, problem := range answer.Accounts {
-			problem.Region, problem.Participant = region, p.Name
-			problems = append(problems, problem)
+		for _, list := range [][]place.AccountProblem{answer.Accounts, answer.Waiting} {
+			for i := range list {
+				list[i].Region, list[i].Participant = region, p.Name
+			}
 		}
+		found = accountLists{append(found.Accounts, answer.Accounts...), append(found.Waiting, answer.Waiting...)}
 	}
-	return problems, err
+	return found, err
 }
 
-// addBlocked completes the reachable regions with their blocked accounts.
+// addBlocked completes the reachable regions with their blocked accounts and waiting rows.
 func (s Accounts) addBlocked(ctx context.Context, regions []Region) {
 	var wg sync.WaitGroup
 	for i := range regions {
 		if r := &regions[i]; r.Status != nil {
 			wg.Go(func() {
-				var err error
-				if r.Blocked, err = s.listAccounts(ctx, r.Region, protocol.Blocks, adminclient.Silence); err != nil {
+				found, err := s.readAccountLists(ctx, r.Region, protocol.Blocks, adminclient.Silence)
+				if r.Blocked, r.Waiting = found.Accounts, found.Waiting; err != nil {
 					r.BlockedError = err.Error()
 				}
 			})

@@ -21,7 +21,7 @@ import (
 // This file lets an unattended rejoin pass the accounts that a handover has blocked. None of them becomes spendable, because:
 //  1. The rejoin leaves the block and the findings as they are, and the slot cannot be handed over.
 //  2. The account's replicas are blocked first, because a damaged home proves nothing about them. A failover leaves those blocks in place.
-//  3. A finding passes only in a region that has blocked its account.
+//  3. A finding passes only in a region that has blocked its account. damagedaccounts.go adds the blocks of the rejoin itself.
 
 // passedAccounts has the blocks that do not stop a task.
 type passedAccounts []place.AccountProblem
@@ -91,7 +91,11 @@ func (all passedAccounts) missingMirrors(owners *slot.Map, regions []string) (mi
 }
 
 func (s Accounts) storeBlock(ctx context.Context, endpoint string, block place.AccountProblem) error {
-	body, err := json.Marshal(map[string]string{"do": "block", "account": block.Account, "cause": block.Cause})
+	do := "block"
+	if isDamageBlock(block) {
+		do = "isolate"
+	}
+	body, err := json.Marshal(map[string]string{"do": do, "account": block.Account, "cause": block.Cause})
 	if err != nil {
 		return err
 	}
@@ -101,8 +105,9 @@ func (s Accounts) storeBlock(ctx context.Context, endpoint string, block place.A
 	return err
 }
 
+// in returns the accounts that must stay in a region: those that it has blocked, and those that are damaged in another one.
 func (all passedAccounts) in(region string) passedAccounts {
-	return slices.DeleteFunc(slices.Clone(all), func(p place.AccountProblem) bool { return p.Region != region })
+	return slices.DeleteFunc(slices.Clone(all), func(p place.AccountProblem) bool { return p.Region != region && !isDamageBlock(p) })
 }
 
 func (all passedAccounts) hasSlot(n int) bool {

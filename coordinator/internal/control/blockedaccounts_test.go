@@ -1,9 +1,11 @@
 package control
 
 import (
+	"reflect"
 	"testing"
 
 	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
+	"github.com/lockstep-tx/lockstep/region/history"
 	"github.com/lockstep-tx/lockstep/region/place"
 	"github.com/lockstep-tx/lockstep/region/reconcile"
 	"github.com/lockstep-tx/lockstep/region/slot"
@@ -48,5 +50,51 @@ func TestOnlyAHomesBlockIsMirrored(t *testing.T) {
 	}
 	if got != "ann in east; ann in north; " {
 		t.Errorf("the new blocks are %s", got)
+	}
+}
+
+func TestADamagedAccountExcusesItsOwnFindingsInEveryRegion(t *testing.T) {
+	passed := passedAccounts{
+		{Region: "east", Participant: "wallet", Account: "ann", Slot: 1, Cause: history.DamagedAtRejoin},
+		{Region: "east", Participant: "wallet", Account: "bob", Slot: 2, Cause: history.HomeWasBlocked},
+		{Region: "west", Participant: "wallet", Account: "eve", Slot: 3, Cause: history.DamagedAtRejoin},
+	}
+	for _, c := range []struct {
+		finding reconcile.Finding
+		want    bool
+	}{
+		{reconcile.Finding{Region: "east", Participant: "wallet", Account: "ann"}, true},
+		{reconcile.Finding{Region: "west", Participant: "wallet", Account: "ann"}, true},
+		{reconcile.Finding{Region: "east", Participant: "points", Account: "ann"}, false},
+		{reconcile.Finding{Region: "west", Participant: "wallet", Account: "bob"}, false},
+		{reconcile.Finding{Region: "west", Participant: "wallet", Account: "eve"}, false},
+		{reconcile.Finding{Region: "east", Participant: "wallet", Account: "ann", Class: reconcile.TxMissing}, false},
+		{reconcile.Finding{Region: "east", Participant: "wallet", Account: "ann", Class: reconcile.Invariant}, false},
+		{reconcile.Finding{Region: "east", Participant: "wallet", Account: "ann", Rest: reconcile.Open}, false},
+	} {
+		if got := passed.isolates("east", c.finding); got != c.want {
+			t.Errorf("%+v: got %v", c.finding, got)
+		}
+	}
+	if stay := passed.in("west"); !stay.hasSlot(1) || stay.hasSlot(2) {
+		t.Errorf("a failback from west leaves %v", stay)
+	}
+}
+
+func TestOnlyAPositiveVerdictBecomesPartial(t *testing.T) {
+	mirrored := Region{Region: "east", Blocked: []place.AccountProblem{{Account: "bob", Cause: history.HomeWasBlocked}}}
+	waiting := Region{Region: "west", Waiting: []place.AccountProblem{{Participant: "wallet", Account: "ann"}}}
+	for _, c := range []struct {
+		before, want Survival
+		region       Region
+	}{
+		{Survival{Survives: true}, Survival{Survives: true}, mirrored},
+		{Survival{Survives: true}, Survival{Partly: true, Why: "SQL in west rejects the rows of these accounts, which stay usable: wallet/ann"}, waiting},
+		{Survival{Why: "east is out"}, Survival{Why: "east is out"}, waiting},
+	} {
+		got := c.before
+		if got.except([]Region{c.region}); !reflect.DeepEqual(got, c.want) {
+			t.Errorf("%+v becomes %+v", c.before, got)
+		}
 	}
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/definitions"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/participantstore"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/text"
 	"github.com/lockstep-tx/lockstep/region/reconcile"
 	"github.com/lockstep-tx/lockstep/region/registry"
@@ -229,7 +230,7 @@ func (s Membership) awaitHistory(ctx context.Context, region string, others []st
 		case received < total:
 			return fmt.Sprintf("received %d of %d events", received, total), nil
 		case r.Status.ApplyStuck != "":
-			return "waiting for a participant: " + r.Status.ApplyStuck, nil
+			return Accounts{s.deployment, s.participantCalls}.awaitedStall(ctx, r.Status), nil
 		}
 		var applied Positions
 		if err := s.Regions.Call(ctx, region, http.MethodGet, adminclient.AppliedPath, &applied); err != nil {
@@ -263,7 +264,7 @@ func requireHistoryKept(region string, status *adminclient.RegionStatus) error {
 
 // makeReplicas does nothing in a region that has slots. Its coordinators do this too, but may not have finished.
 func (s Membership) makeReplicas(ctx context.Context, region string, owners *slot.Map) error {
-	all, err := s.databases(ctx)
+	all, err := s.databasesToFill(ctx)
 	if err != nil || ownedBy(owners, region) > 0 {
 		return err
 	}
@@ -280,12 +281,19 @@ func (s Membership) makeReplicas(ctx context.Context, region string, owners *slo
 
 // copyAccounts gives a region the definitions of all replicated accounts. The outbox delivers only new ones.
 func (s Membership) copyAccounts(ctx context.Context, region string, others []string, progress func(string)) error {
-	all, err := s.databases(ctx)
-	if err != nil {
+	all, databasesErr := s.databasesToFill(ctx)
+	replicas, err := participantstore.LoadReplicas(ctx, s.Arbiter)
+	if err := errors.Join(databasesErr, err); err != nil {
 		return err
 	}
 	for _, p := range all {
-		for _, source := range others {
+		sources := slices.DeleteFunc(slices.Clone(others), func(source string) bool {
+			return replicas.IsIncomplete(participantstore.Site{Region: source, Database: p.Name})
+		})
+		if len(sources) == 0 && len(others) > 0 && !replicas.IsLast(region, &p) {
+			return fail(Unavailable, Action{Kind: ShowStatus}, "no current region has a complete database of %s; start the region that has", p.Name)
+		}
+		for _, source := range sources {
 			if p.EffectivePlacement() != registry.Replicated || p.Endpoints[source] == "" {
 				continue
 			}

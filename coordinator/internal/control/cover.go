@@ -34,6 +34,22 @@ func (s editor) uncover(ctx context.Context, a Actor, region, change string) err
 	return s.uncoverAt(ctx, a, region, change, row.Rev)
 }
 
+// uncoverForOperator ends a region's cover before an operator replaces data that is already lost or refused.
+// While no other region is sound, the cover stays, because that region is then the only one that the operator can make serve.
+func (s editor) uncoverForOperator(ctx context.Context, a Actor, region, change string) error {
+	if err := s.uncover(ctx, a, region, change); !errors.Is(err, errMayBeOnlyCopy) {
+		return err
+	}
+	return nil
+}
+
+// PrepareRestore must precede the first write of a backup into a region's empty stores.
+func (s Membership) PrepareRestore(ctx context.Context, a Actor, region string) error {
+	return s.uncoverForOperator(ctx, a, region, "it is restored from a backup")
+}
+
+var errMayBeOnlyCopy = errors.New("may have the only intact data")
+
 // uncoverAt fails unless the roster still has a revision.
 func (s editor) uncoverAt(ctx context.Context, a Actor, region, change string, revision int64) error {
 	ctx, cancel := s.within(ctx)
@@ -46,7 +62,7 @@ func (s editor) uncoverAt(ctx context.Context, a Actor, region, change string, r
 		return fail(Conflict, Action{Kind: Repeat}, "the roster has changed, so the cover and the data of %s are left unchanged", region)
 	}
 	if err := s.requireSoundSources(ctx, roster); err != nil {
-		return fail(Conflict, Action{Kind: ShowStatus}, "%s may have the only intact data, so it is left unchanged: %w", region, err)
+		return fail(Conflict, Action{Kind: ShowStatus}, "%s %w, so it is left unchanged: %w", region, errMayBeOnlyCopy, err)
 	}
 	value, err := json.Marshal(roster.Uncover(region))
 	if err != nil {

@@ -83,3 +83,16 @@ func TestACoverDoesNotEndForAnActionFromAnOlderRoster(t *testing.T) {
 	}
 	requireCover(t, s, true)
 }
+
+func TestARestoreEndsACoverUnlessNoOtherRegionIsSound(t *testing.T) {
+	t.Parallel()
+	for name, failing := range map[string]map[string]string{"a sound survivor": nil, "a failing survivor": {"journal": "it has lost rows"}} {
+		t.Run(name, func(t *testing.T) {
+			s, _ := coveredEast(t, failing)
+			if err := (Membership{editor: s}).PrepareRestore(t.Context(), Actor{Name: "ann", Direct: true}, "east"); err != nil {
+				t.Error(err)
+			}
+			requireCover(t, s, failing != nil)
+		})
+	}
+}

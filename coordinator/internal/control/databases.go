@@ -13,8 +13,9 @@ import (
 
 // databases is Participants with one entry for each database of a participant that has several.
 func (s deployment) databases(ctx context.Context) ([]registry.Participant, error) {
-	all, err := s.Participants(ctx)
-	return registry.Databases(all), err
+	all, participantsErr := s.Participants(ctx)
+	left, err := s.spared(ctx)
+	return withoutDatabases(registry.Databases(all), left.unchecked), errors.Join(participantsErr, err)
 }
 
 // checkDatabases refuses a registration with which Lockstep would look for accounts in the wrong database.

@@ -99,6 +99,11 @@ func (s Drift) scanner(ctx context.Context, a Actor, req ScanRequest) (*reconcil
 			r.Excluded = append(r.Excluded, database.Name)
 		}
 	}
+	left, err := s.spared(ctx)
+	if err != nil {
+		return nil, err
+	}
+	r.Excluded = append(r.Excluded, left.unchecked...)
 	if len(req.Without) > 0 {
 		if err := r.LeaveOut(req.Without...); err != nil {
 			return nil, invalid("without", "%w", err)

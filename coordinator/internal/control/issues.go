@@ -110,6 +110,8 @@ func (l *issueList) addServer(rank int, r *Region, c health.Component, action Ac
 	switch isEmptied := r.Away+r.Lost > 0 && r.owned() == 0; {
 	case r.Maintenance:
 		c.Effect, c.Critical = "", false
+	case r.canSpare(c.Kind) && r.survival != nil && len(r.survival.Regions) > 0: // Every region then has --survive region.
+		c.Effect, c.Critical = "The other regions read its journal instead. That journal is not trimmed meanwhile.", false
 	case isEmptied && c.Kind == health.Participant && c.Critical:
 		c.Effect = "The other regions serve its replicated accounts. Its replicas fall behind, and requests that are still sent to it may fail."
 	case isEmptied && c.Kind != health.Participant:
@@ -267,6 +269,7 @@ func (l *issueList) addAccounts(r *Region) {
 		}
 		l.addImpact(rankReplicas, impact, action, "replicas in %s wait for a participant: %s", r.Region, text.ShortenCause(reason, 500)).about(partReplicas, r.Region)
 	}
+	l.addWaitingRows(r)
 	if r.Forced > 0 { // After a failover, accounts are adopted once their known effects are posted.
 		return
 	}

@@ -34,11 +34,12 @@ func (s Membership) definitionsFor(member survival.Member) defineAccounts {
 func (s Membership) restoreKept(ctx context.Context, region string) error {
 	readCtx, cancel := s.within(ctx)
 	defer cancel()
-	table, err := registry.Load(readCtx, s.Arbiter)
-	if err != nil {
+	table, tableErr := registry.Load(readCtx, s.Arbiter)
+	left, err := s.spared(ctx)
+	if err := errors.Join(tableErr, err); err != nil {
 		return err
 	}
-	err = place.RestoreDefinitionsIn(ctx, s.Arbiter, s.participants(s.Timeout), table, region)
+	err = place.RestoreDefinitionsIn(ctx, s.Arbiter, s.participants(s.Timeout), table, region, left.skipped...)
 	if errors.Is(err, place.ErrDefinitionsNotTaken) { // A promotion would fail too, and only a repair overwrites an opening.
 		return errors.Join(&coveredError{"its conflicting account definitions are repaired"}, err)
 	}
@@ -52,7 +53,7 @@ func (s deployment) isIntact(ctx context.Context, region string, member survival
 	}
 	ctx, cancel := s.within(ctx)
 	defer cancel()
-	all, databasesErr := s.databases(ctx)
+	all, databasesErr := s.databasesToFill(ctx)
 	checked, err := participantstore.CheckedSites(ctx, s.Arbiter)
 	if err := errors.Join(databasesErr, err); err != nil {
 		return false, err

@@ -55,6 +55,11 @@ func (s Registry) RecoverParticipant(ctx context.Context, a Actor, req Participa
 		description += " (stating that the previous server has stopped)"
 	}
 	return s.audited(ctx, a, "participant recover", description, func() error {
+		if req.AcceptLoss {
+			if err := s.uncoverForOperator(ctx, a, req.Region, "a participant's database is recovered with a loss"); err != nil {
+				return err
+			}
+		}
 		var cases []string
 		for _, database := range databases {
 			left, err := s.recoverDatabase(ctx, a, database, req, progress)
@@ -97,12 +102,13 @@ func (s Registry) databasesToRecover(ctx context.Context, req ParticipantRecover
 	if req.Name == "" && (req.Force || req.AcceptLoss) {
 		return nil, invalid("", "--force and --accept-loss require a participant's name")
 	}
-	all, err := s.Participants(ctx)
-	if err != nil {
+	all, participantsErr := s.Participants(ctx)
+	left, err := s.spared(ctx)
+	if err := cmp.Or(participantsErr, err); err != nil {
 		return nil, err
 	}
 	for _, p := range all {
-		for _, database := range p.Databases() {
+		for _, database := range withoutDatabases(p.Databases(), left.skipped) {
 			if database.Endpoints[req.Region] != "" && slices.Contains([]string{"", p.Name, database.Name}, req.Name) {
 				names = append(names, database.Name)
 			}
@@ -226,8 +232,13 @@ func (s Monitor) storeChecks(ctx context.Context, region string) (checks []Check
 	if err := s.Regions.Call(ctx, region, http.MethodGet, health.Path, &components); err != nil && !adminclient.HasStatus(err, http.StatusNotFound) {
 		return []Check{{Name: "participants' databases in " + region, Text: err.Error()}}
 	}
+	left, err := s.spared(ctx)
+	if err != nil {
+		return []Check{{Name: "participants' databases in " + region, Text: err.Error()}}
+	}
 	for _, c := range components {
 		switch name := "database of " + c.String(); {
+		case left.ignores(s.rejoining, c):
 		case c.Store != "":
 			checks = append(checks, Check{Name: name, Text: c.Cause, Action: participantAction(c)})
 		case c.Unchecked:

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/coordinator/internal/health"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/text"
 	"github.com/lockstep-tx/lockstep/region/arbiter"
 	"github.com/lockstep-tx/lockstep/region/registry"
@@ -45,6 +46,8 @@ const (
 type preflight struct {
 	MoveRequest
 	checks []Check
+	// targetPolls means that the target reads the source's journal while Kafka fails.
+	targetPolls bool
 }
 
 func (p *preflight) add(name string, ok bool, format string, args ...any) *Check {
@@ -76,6 +79,7 @@ func (s Monitor) Preflight(ctx context.Context, req MoveRequest) ([]Check, error
 		return nil, err
 	}
 	p, slots := &preflight{MoveRequest: req}, selected.ownedBy(owners, req.From)
+	p.targetPolls = slices.ContainsFunc(regions, func(r Region) bool { return r.Region == req.To && r.canSpare(health.Kafka) })
 	facts, err := s.readPreflight(ctx, p, regions, owners)
 	if err != nil {
 		return nil, err
@@ -163,7 +167,8 @@ func (p *preflight) checkRegion(r *Region, versions map[string]bool) {
 	p.add("region "+r.Region, true, "a coordinator answers %s", r.Error)
 	p.add("arbiter from "+r.Region, r.Status.ArbiterMillis >= 0 && r.Status.ArbiterMillis < 5000, "heard %s", ago(r.Status.ArbiterMillis))
 	for _, failed := range r.failures(func(origin string) bool { return origin == p.From }) {
-		p.add(failed.Name, false, "%s", failed.Text)
+		check := p.add(failed.Name, false, "%s", failed.Text)
+		check.Waived = check.Waived || failed.Waived && p.targetPolls
 	}
 	limit := min(clockSkewMax, millis(p.DeadlineMillis)/10)
 	for _, c := range r.Coordinators {

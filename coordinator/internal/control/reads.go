@@ -30,6 +30,7 @@ type deployment struct {
 	Timeout time.Duration
 	leftOut []string
 
+	rejoining     string
 	passesBlocked bool
 	pollEvery     time.Duration
 }

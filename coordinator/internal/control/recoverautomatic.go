@@ -23,7 +23,7 @@ func (r automaticRejoin) steps() []recoveryStep {
 	return []recoveryStep{
 		{"check the region", r.awaitRegion},
 		{"hand back its slots", r.seedingIfNeeded(r.settle)},
-		{"catch up", r.seedingIfNeeded(catchUp)},
+		{"catch up", r.seedingIfNeeded(r.treatingFailures(catchUp))},
 		{"check for transactions in doubt", r.checkDoubts},
 		{"complete the failover", r.completeFailover},
 		{"compare and verify the regions", r.compareAndVerify},

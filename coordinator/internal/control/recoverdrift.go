@@ -16,7 +16,8 @@ import (
 // compareRounds allows for a scan, its repairs, and rescans that close findings about records in flight.
 const compareRounds = 4
 
-// compare passes after a complete scan that leaves no finding. It repairs only the findings that repairable selects, and accepts nothing.
+// compare passes after a complete scan that leaves no finding, except about accounts that an automatic rejoin has blocked.
+// It repairs only the findings that repairable selects, and accepts nothing.
 func (r *RecoveryRun) compare(ctx context.Context, req ScanRequest) error {
 	req.ExcludeParticipant, req.fitRetention = r.req.ExcludeParticipant, true
 	for round := 1; ; round++ {
@@ -42,6 +43,13 @@ func (r *RecoveryRun) compare(ctx context.Context, req ScanRequest) error {
 				return err
 			}
 			unresolved = slices.DeleteFunc(unresolved, passed.covers)
+		}
+		// The earlier rounds have closed the findings about postings in flight. A block is useless while something else keeps the region out.
+		if round == compareRounds && scan.Verdict(slices.DeleteFunc(slices.Clone(unresolved), isAboutOneAccount)) == nil {
+			if passed, err = r.isolate(ctx, unresolved, passed); err != nil {
+				return err
+			}
+			unresolved = slices.DeleteFunc(unresolved, func(f reconcile.Finding) bool { return passed.isolates(r.req.Region, f) })
 		}
 		verdict := scan.Verdict(unresolved)
 		if verdict == nil {

@@ -44,8 +44,9 @@ func (r *RecoveryRun) awaitRegion(ctx context.Context) error {
 		if err := r.recoverParticipants(ctx); err != nil {
 			return err
 		}
-		regions, _, err := r.s.monitor.regions(ctx)
-		if err != nil {
+		regions, _, regionsErr := r.s.monitor.regions(ctx)
+		left, err := r.s.spared(ctx)
+		if err := cmp.Or(regionsErr, err); err != nil {
 			return err
 		}
 		status := &Status{Regions: regions}
@@ -60,7 +61,7 @@ func (r *RecoveryRun) awaitRegion(ctx context.Context) error {
 				return fail(Unavailable, Action{Kind: ShowStatus}, "region %s does not answer and still owns %d slots; start it, or fence it and fail over", region.Region, region.owned())
 			}
 			for _, c := range region.Components {
-				if !c.Up {
+				if !c.Up && !region.canSpare(c.Kind) && !left.ignores(r.req.Region, c) {
 					return fail(Unavailable, Action{Kind: ShowStatus}, "start or repair %s: %s", c, c.Cause)
 				}
 			}

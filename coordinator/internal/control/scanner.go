@@ -253,7 +253,7 @@ func moving(owners *slot.Map) bool {
 func (sc *Scanner) request(ctx context.Context, s Drift, unrecovered map[int]bool) (*WatchRequest, error) {
 	req := &WatchRequest{
 		ScanRequest: DefaultScanRequest(), Share: cmp.Or(sc.Share, oldDataShare), KeepUp: sc.Share == 0, Memory: &sc.memory,
-		Window: max(20*time.Second, 2*sc.Interval), Repair: sc.Repair, Name: scannerName, Interval: sc.Interval,
+		Window: max(20*time.Second, 2*sc.Interval), Repair: sc.Repair, Name: scannerName, Interrupted: survivorsName, Interval: sc.Interval,
 	}
 	req.SinceMillis = max(time.Minute, req.Window).Milliseconds() // The second pass covers older transactions.
 	req.SettleMillis = min(scannerSettle, sc.Interval).Milliseconds()

@@ -41,6 +41,8 @@ type Service struct {
 
 	// leftOut lists the regions that its tasks treat as if they had been removed.
 	leftOut []string
+	// rejoining is the region of an automatic rejoin, whose tasks leave some databases out; see spared.go.
+	rejoining string
 	// passesBlocked means that the accounts that a handover has blocked fail no check; see blockedaccounts.go.
 	passesBlocked bool
 	// pollEvery, unless 0, replaces the second between two checks of a condition.
@@ -65,7 +67,7 @@ type Actor struct {
 }
 
 func (s *Service) deployment() deployment {
-	return deployment{s.File, s.Arbiter, s.Regions, s.Timeout, s.leftOut, s.passesBlocked, s.pollEvery}
+	return deployment{s.File, s.Arbiter, s.Regions, s.Timeout, s.leftOut, s.rejoining, s.passesBlocked, s.pollEvery}
 }
 
 // without returns a service that neither asks some regions nor waits for them. They must have no commit that the others lack.

@@ -10,7 +10,6 @@ import (
 	"slices"
 
 	"github.com/lockstep-tx/lockstep/coordinator/api/admin"
-	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/settlement"
 	"github.com/lockstep-tx/lockstep/region/delay"
@@ -102,8 +101,8 @@ func (s Recovery) closeRecords(ctx context.Context, d *Divergent, text string) e
 func (s Recovery) checkUnrestricted(ctx context.Context, region string, slots []int) (err error) {
 	slots = slices.Clone(slots)
 	for _, base := range s.Regions.Addresses(region) {
-		var status engine.AdoptionStatus
-		err = errors.Join(err, s.Regions.CallAt(ctx, base, http.MethodGet, "/v1/region/accounts", &status))
+		status, unread := s.readAdoptions(ctx, base)
+		err = errors.Join(err, unread)
 		slots = slices.DeleteFunc(slots, func(n int) bool { return status.Adopted[n] != 0 && !slices.Contains(status.AtRisk, n) })
 		if len(slots) == 0 {
 			return nil

@@ -59,6 +59,8 @@ type Region struct {
 	Blocked      []place.AccountProblem    `json:"blocked,omitempty"`
 	BlockedError string                    `json:"blocked_error,omitempty"`
 	Coordinators []adminclient.Coordinator `json:"coordinators,omitempty"`
+	// Waiting are the first accounts whose rows a sidecar's database rejects. They stay usable.
+	Waiting []place.AccountProblem `json:"waiting,omitempty"`
 	// Retention is empty until its participants have first been asked to compact their history.
 	Retention RetentionStatus `json:"retention,omitzero"`
 	// remnants says what else is reachable if no coordinator answers.
@@ -227,7 +229,9 @@ func (s Monitor) readRegions(ctx context.Context, read regionReader) ([]Region, 
 // settledRegions repeats readRegions for up to Timeout while a dependency fails whose check is not waived.
 // A probe's result can be some seconds old, so a service that has just recovered may still be reported.
 func (s Monitor) settledRegions(ctx context.Context, read regionReader, waived []string) ([]Region, *slot.Map, error) {
-	counts := func(failed Check) bool { return !slices.Contains(waived, strings.Fields(failed.Name)[0]) }
+	counts := func(failed Check) bool {
+		return !failed.Waived && !slices.Contains(waived, strings.Fields(failed.Name)[0])
+	}
 	for deadline := time.Now().Add(s.Timeout); ; {
 		regions, owners, err := s.readRegions(ctx, read)
 		up := func(name string) bool {
@@ -318,10 +322,17 @@ func (r *Region) merge(st *adminclient.RegionStatus) {
 	}
 	for _, theirs := range st.Origins {
 		if ours := originOf(sum, theirs.Region); ours != nil {
+			isCutOff := cannotRead(ours) || cannotRead(&theirs)
 			ours.KafkaError = cmp.Or(ours.KafkaError, theirs.KafkaError)
+			ours.ReadsJournal = ours.KafkaError != "" && !isCutOff
 			ours.Foreign += theirs.Foreign
 		}
 	}
+}
+
+// cannotRead reports whether some of an origin's events arrive neither from its Kafka nor from its journal.
+func cannotRead(origin *replica.OriginStatus) bool {
+	return origin.KafkaError != "" && !origin.ReadsJournal
 }
 
 // mergeFailures keeps the longest failure of each dependency.
@@ -355,16 +366,22 @@ func originOf(st *adminclient.RegionStatus, region string) *replica.OriginStatus
 // FailedDependencies returns a failed check for each of a reachable region's own dependencies that does not work.
 func (r *Region) FailedDependencies() []Check { return r.failures(func(string) bool { return false }) }
 
+// canSpare reports whether a region can replicate and move slots while one of its parts fails.
+func (r *Region) canSpare(part health.Kind) bool {
+	return part == health.Kafka && r.Status != nil && r.Status.WantsSurvival
+}
+
 // failures is FailedDependencies, plus a check for each needed origin whose Kafka the region cannot read.
+// The checks of a Kafka are waived where the regions read each other's journals instead.
 func (r *Region) failures(needed func(origin string) bool) []Check {
 	var out []Check
 	unhealthy := r.Status.Unhealthy()
 	for _, name := range slices.Sorted(maps.Keys(unhealthy)) {
-		out = append(out, Check{Name: name + " in " + r.Region, Text: unhealthy[name]})
+		out = append(out, Check{Name: name + " in " + r.Region, Text: unhealthy[name], Waived: r.canSpare(health.Kind(name))})
 	}
 	for _, origin := range r.Status.Origins {
 		if origin.KafkaError != "" && needed(origin.Region) {
-			out = append(out, Check{Name: fmt.Sprintf("kafka of %s from %s", origin.Region, r.Region), Text: origin.KafkaError})
+			out = append(out, Check{Name: fmt.Sprintf("kafka of %s from %s", origin.Region, r.Region), Text: origin.KafkaError, Waived: origin.ReadsJournal})
 		}
 	}
 	return out

@@ -17,7 +17,7 @@ import (
 // makeDefinitionsStrict has the participants of some regions acknowledge only confirmed definitions. It must precede the copy of
 // all definitions, which then includes each one that was acknowledged without a confirmation.
 func (u Unattended) makeDefinitionsStrict(ctx context.Context, regions ...string) error {
-	all, err := u.s.members.databases(ctx)
+	all, err := u.s.members.databasesToFill(ctx)
 	if err != nil {
 		return err
 	}

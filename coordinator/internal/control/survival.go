@@ -19,6 +19,8 @@ import (
 type Survival struct {
 	Survives bool   `json:"survives"`
 	Why      string `json:"why,omitempty"`
+	// Partly means that Survives is false only because of the accounts and participants that Why names.
+	Partly bool `json:"partly,omitempty"`
 	// Regions says of each region whether it is current, joining or out. It is empty until the deployment is protected.
 	Regions map[string]string `json:"regions,omitempty"`
 	// Problems are the failures of automatic steps, which are retried.
@@ -32,6 +34,8 @@ type Survival struct {
 
 	// view is what a watcher would know after one reading.
 	view survival.View
+	// exceptions name the participants that are not protected.
+	exceptions []string
 }
 
 // Unreachable returns the other regions of which no coordinator answers, not even with an error.
@@ -78,6 +82,7 @@ func (s Monitor) addSurvival(ctx context.Context, status *Status, owners *slot.M
 		found.Why = errPolicyNeedsPerson.Error()
 	}
 	found.Survives = found.Why == ""
+	found.except(status.Regions)
 	status.Survival = found
 	return nil
 }
@@ -105,7 +110,8 @@ func survivalOf(regions []Region, view survival.View, reports []survival.Report)
 	}
 	view.Regions = new(survival.Detector).Observe("", names, reports, 0)
 	found.view = view
-	found.Why = survival.Obstacle(view.Roster, view.Owners, view.Regions)
+	working, exceptions := survival.WithoutDispensable(view.Regions)
+	found.Why, found.exceptions = survival.Obstacle(view.Roster, view.Owners, working), exceptions
 	if found.AutomationOff {
 		found.Why = strings.TrimSuffix("the automation is off, so a failover would need an operator; "+found.Why, "; ")
 	}

@@ -34,7 +34,7 @@ func (status *Status) addSurvivalIssues(l *issueList) {
 	for _, problem := range s.Problems {
 		l.add(rankOperation, survivalRunbook, Action{Kind: ShowStatus}, "an automatic step has failed, and is retried: %s", problem).about(partRecovery, "")
 	}
-	if !s.Survives && !status.ArbiterUnread {
+	if !s.Survives && !s.Partly && !status.ArbiterUnread {
 		action := Action{Kind: ShowStatus}
 		if s.AutomationOff {
 			action.Kind = AutomationOn

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
+	"strings"
 
 	"golang.org/x/sync/errgroup"
 
@@ -27,19 +28,30 @@ type Unattended struct {
 	self  string
 	actor Actor
 	log   *slog.Logger
-	// without returns the recovery that does not ask some regions.
-	without func(regions []string) Recovery
-	prepare func(context.Context, survival.Kind, *slot.Map) error
+	// without returns the recovery that does not ask some regions. rejoining may be "".
+	without func(regions []string, rejoining string) Recovery
+	hooks   Hooks
 }
 
-// Unattended returns that task for a coordinator of the service's region. prepare fails unless that region may be promoted or take slots.
-func (s *Service) Unattended(member string, prepare func(context.Context, survival.Kind, *slot.Map) error, log *slog.Logger) Unattended {
-	without := func(regions []string) Recovery {
+// Hooks are the parts of automatic steps that only the coordinator itself can do.
+type Hooks struct {
+	// Prepare fails unless its region may be promoted or take slots.
+	Prepare func(context.Context, survival.Kind, *slot.Map) error
+	// CheckpointedIn is participantstore.Witness.CheckpointedIn.
+	CheckpointedIn func(ctx context.Context, region string, work func() error) error
+	// SetAside is participantstore.Witness.SetAside.
+	SetAside func(ctx context.Context, databases []string, roster survival.Roster, row arbiter.In) error
+}
+
+// Unattended returns that task for a coordinator of the service's region.
+func (s *Service) Unattended(member string, hooks Hooks, log *slog.Logger) Unattended {
+	without := func(regions []string, rejoining string) Recovery {
 		view := s.without(regions)
+		view.rejoining = rejoining
 		view.passesBlocked, view.pollEvery = true, rejoinPoll
 		return view.Recovery()
 	}
-	return Unattended{s.Recovery(), s.Region, Actor{Name: "coordinator " + member, Role: auth.RoleAdmin, isWatcher: true}, log, without, prepare}
+	return Unattended{s.Recovery(), s.Region, Actor{Name: "coordinator " + member, Role: auth.RoleAdmin, isWatcher: true}, log, without, hooks}
 }
 
 func (u Unattended) progress(line string) { u.log.Info("progress of an automatic step", "text", line) }
@@ -110,13 +122,30 @@ func (u Unattended) work(ctx context.Context, action survival.Action, owners *sl
 		}
 		return u.catchUp(ctx, u.s.File.Names()...)
 	case survival.Promote:
-		return u.prepare(ctx, action.Kind, owners)
+		return u.hooks.CheckpointedIn(ctx, u.self, func() error { return u.hooks.Prepare(ctx, action.Kind, owners) })
+	case survival.Admit:
+		return u.hooks.CheckpointedIn(ctx, action.Region, func() error { return u.rejoin(ctx, action) })
+	case survival.SetAside:
+		return u.setAside(ctx, action, roster)
 	case survival.TakeOver:
 		return u.takeOver(ctx, action.Region, owners)
-	case survival.Recover, survival.Admit, survival.FailBack, survival.Drain, survival.CompleteMove:
+	case survival.Recover, survival.FailBack, survival.Drain, survival.CompleteMove:
 		return u.rejoin(ctx, action)
 	}
 	return nil
+}
+
+func (u Unattended) setAside(ctx context.Context, action survival.Action, row arbiter.In) error {
+	ctx, cancel := u.s.within(ctx)
+	defer cancel()
+	roster, _, err := u.s.Arbiter.Roster(ctx) // If it is no longer that of row, the write fails.
+	if err != nil {
+		return err
+	}
+	if err := u.hooks.SetAside(ctx, strings.Split(action.Databases, ","), roster, row); err != nil {
+		return err
+	}
+	return u.s.Audit(context.WithoutCancel(ctx), u.actor, "survive region", fmt.Sprintf("%s %s: %s", action.Kind, action.Region, action.Why), "")
 }
 
 func (u Unattended) checkRequirements(ctx context.Context) error {
@@ -168,7 +197,7 @@ func (u Unattended) setStrict(ctx context.Context, owners *slot.Map, roster arbi
 func (u Unattended) takeOver(ctx context.Context, from string, owners *slot.Map) error {
 	var running *failover.Run
 	var reads errgroup.Group
-	reads.Go(func() error { return u.prepare(ctx, survival.TakeOver, owners) })
+	reads.Go(func() error { return u.hooks.Prepare(ctx, survival.TakeOver, owners) })
 	reads.Go(func() (err error) { running, err = u.s.current(ctx); return err })
 	p, err := u.planTakeover(ctx, from)
 	if err := reads.Wait(); err != nil {

@@ -24,7 +24,11 @@ func (u Unattended) rejoin(ctx context.Context, action survival.Action) error {
 	if err != nil {
 		return err
 	}
-	u.s = u.without(slices.DeleteFunc(roster.NotCurrent(u.s.File.Names()), func(name string) bool { return name == action.Region }))
+	var rejoining string
+	if action.Kind == survival.Recover || action.Kind == survival.Admit { // A move needs every database.
+		rejoining = action.Region
+	}
+	u.s = u.without(slices.DeleteFunc(roster.NotCurrent(u.s.File.Names()), func(name string) bool { return name == action.Region }), rejoining)
 	member := roster.Regions[action.Region] // If it has changed since the action was decided, the action's write fails.
 	switch action.Kind {
 	case survival.Admit:
@@ -115,7 +119,7 @@ func (u Unattended) recoverRegion(ctx context.Context, action survival.Action, m
 
 // repeatUncovered ends the cover of an action's region, and does the work again. It does not write action.Then, which has the cover.
 func (u Unattended) repeatUncovered(ctx context.Context, action survival.Action, owners *slot.Map, roster arbiter.In, change string) error {
-	if err := u.prepare(ctx, survival.TakeOver, owners); err != nil {
+	if err := u.hooks.Prepare(ctx, survival.TakeOver, owners); err != nil {
 		return fmt.Errorf("%s stays covered, because the journal of %s may be outdated: %w", action.Region, u.self, err)
 	}
 	if err := u.s.uncoverAt(ctx, u.actor, action.Region, change, roster.Rev); err != nil {

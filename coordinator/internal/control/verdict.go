@@ -156,6 +156,8 @@ func (v *Verdict) judgeProtection(status *Status) {
 		v.Protection = "The loss of a region needs an operator, because --survive region is not set."
 	case status.ArbiterUnread:
 		v.Protection = "Unknown, because the arbiter could not be read from here."
+	case s.Partly:
+		v.Protection = "The loss of a region would be survived only partly: " + s.Why + "."
 	case !s.Survives:
 		v.Protection = "The loss of a region would NOT be survived: " + s.Why + "."
 	case len(s.Pinned) > 0:

@@ -119,7 +119,7 @@ func TestTheVerdictNamesWhoServesAndOneThingToDo(t *testing.T) {
 			[]string{"Region west serves all slots. Region east is failed over.", "NOT be survived", "Repair what the failing servers in east share"},
 			[]string{"has returned", "Payments that need its accounts"}},
 		"failures an hour apart": {func(s *scene) {
-			s.east.fail(health.Kafka, "", io.EOF, 3_600_000)
+			s.east.fail(health.Journal, "", io.EOF, 3_600_000)
 			s.east.fail(health.Participant, "pay", io.EOF, 20_000)
 		}, LevelCritical, 2, VerifyRegions, []string{"Region east has a failing server."}, []string{"together"}},
 		"one failed read": {func(s *scene) {

@@ -104,6 +104,9 @@ func TestOneVersionOfAnAlteredRepeatIsPosted(t *testing.T) {
 		default: // Whatever the command answers, an operator's word must create no money.
 			out, err := r.operate("tx", "resolve", s.Gid, "--commit", "--reason", "the client saw a commit", "--region", "west")
 			t.Logf("%s, %s, %s: %.150s: %.200s %.300v", s.Gid, s.Style, s.Mistakes, last, out, err)
+			if err == nil { // The recovery may then ask for a review, so show why the client could not commit.
+				t.Logf("%s was answered with %s", s.Gid, s.Answers)
+			}
 		}
 	})
 	r.returnEast()

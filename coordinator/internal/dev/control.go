@@ -155,6 +155,6 @@ func (d *dev) recoverRegion(ctx context.Context, region string) (string, error) 
 		}
 		return d.launcher.Run(ctx, args...)
 	}
-	out, err := d.awaitStatus(ctx, "it has rejoined", IsProtected)
+	out, err := d.awaitStatus(ctx, "it has rejoined", hasAllRegions)
 	return out + fmt.Sprintf("Its slots move back once it has been healthy for %v, or for ten minutes or more after a relapse.\n", devFailbackAfter), err
 }

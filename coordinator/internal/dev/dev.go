@@ -134,7 +134,7 @@ func (d *dev) start(ctx context.Context) (err error) {
 	if err := d.adopt(ctx); err != nil || !d.state.Survive {
 		return err
 	}
-	_, err = d.awaitStatus(ctx, "the deployment is protected", IsProtected)
+	_, err = d.awaitStatus(ctx, "the deployment is protected", hasAllRegions)
 	return err
 }
 

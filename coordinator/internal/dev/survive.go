@@ -23,6 +23,11 @@ const (
 // IsProtected reports whether the deployment would survive the loss of a region.
 func IsProtected(s *control.Status) bool { return s.Survival != nil && s.Survival.Survives }
 
+// hasAllRegions is IsProtected, apart from the accounts that status names.
+func hasAllRegions(s *control.Status) bool {
+	return IsProtected(s) || s.Survival != nil && s.Survival.Partly
+}
+
 // isFailedOver reports whether a region that answers owns all slots.
 func isFailedOver(s *control.Status) bool {
 	owners := slices.Compact(slices.Clone(s.Owners))

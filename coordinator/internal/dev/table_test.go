@@ -69,13 +69,16 @@ func TestDevKeepsATeamsDataUnlessAskedToEraseIt(t *testing.T) {
 		_, err := Ask(t.Context(), dir, request)
 		noError(t, err)
 	}
-	back := Request{Region: "west", Return: true}
-	if _, err := Ask(t.Context(), dir, back); err == nil || !regexp.MustCompile("does not take a restored row: .*warehouse.* with id = 2").MatchString(err.Error()) {
-		t.Fatalf("the return of a region that lacks a parent: %v", err)
+	_, err := Ask(t.Context(), dir, Request{Region: "west", Return: true})
+	noError(t, err)
+	r := &carelessRun{t: t, lockstep: lockstep, dir: dir}
+	if status, err := r.operate("region", "status"); !regexp.MustCompile("SQL in west rejects the rows of 1 accounts.*warehouse.* with id = 2").MatchString(status) {
+		t.Fatalf("the status of a region that lacks a parent: %s, %v", status, err)
 	}
 	query("west", "INSERT INTO warehouse VALUES (2) RETURNING id")
-	_, err := Ask(t.Context(), dir, back)
-	noError(t, err)
+	r.await("the waiting row is written", func() string {
+		return query("west", "SELECT iif(count(*) = 1, '', 'it is missing') FROM Stock WHERE code = 'C8'")
+	})
 	stop()
 	for region, want := range map[string]string{"east": "C7 unlisted 2,C8 2", "west": "C7 2,C8 2"} {
 		if got := query(region, "SELECT group_concat(concat_ws(' ', code, note, (SELECT count(*) FROM warehouse)) ORDER BY code) FROM Stock"); got != want {

@@ -36,7 +36,7 @@ var Impacts = map[Kind]Impact{
 	Coordinator:   {"Payments continue once the region's other coordinators have taken its slots.", "runbooks/alerts.md#coordinator-down", "LockstepCoordinatorDown", false},
 	Etcd:          {"Payments in this region's slots cannot proceed.", "runbooks/alerts.md#store-down", "LockstepStoreDown", true},
 	Journal:       {"This region's coordinators become unready. New payments that still reach them are not replicated. Repeats of older ones get 503, and so do all payments after a coordinator restarts.", "runbooks/alerts.md#store-down", "LockstepStoreDown", true},
-	Kafka:         {"This region's payments are not replicated. Without --survive region, a failover could lose them. By default its coordinators are unready.", "runbooks/alerts.md#kafka-down", "LockstepKafkaDown", true},
+	Kafka:         {"This region's payments are not replicated, so a failover could lose them. By default its coordinators are unready.", "runbooks/alerts.md#kafka-down", "LockstepKafkaDown", true},
 	Participant:   {"Payments that need its accounts in this region fail, and its replicas fall behind.", "runbooks/alerts.md#participant-down", "LockstepParticipantDown", true},
 	Arbiter:       {"Global payments, handovers and failovers stop, and a restarted coordinator serves nothing. Regional payments continue where coordinators still run, within --max-unreplicated-age.", "runbooks/arbiter-lost.md", "LockstepArbiterUnreachable", true},
 	ArbiterMember: {"Payments continue while a majority runs. Losing another member or a region may make a failover impossible.", "runbooks/alerts.md#arbiter-member-down", "LockstepArbiterMemberDown", false},

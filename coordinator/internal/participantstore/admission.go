@@ -57,11 +57,11 @@ func (w *Witness) requireHeard(ctx context.Context, id string, missing unheard) 
 	if len(awaited) > 0 && w.Serving != nil {
 		ctx, cancel := context.WithTimeout(ctx, consultTimeout)
 		defer cancel()
-		if serves, err := w.Serving(ctx); err != nil {
+		if serving, err := w.servingAmong(ctx, id, missing); err != nil {
 			w.Log.Debug("could not read whether a silent region still has slots", "err", err)
 			unread = ", and the arbiter does not answer either"
 		} else {
-			awaited = missing.regions(serves)
+			awaited = serving
 		}
 	}
 	if len(awaited) == 0 {
@@ -73,6 +73,18 @@ func (w *Witness) requireHeard(ctx context.Context, id string, missing unheard) 
 		strings.Join(awaited, " and "), unread)}
 	w.setWaiting(id, problem)
 	return problem
+}
+
+// servingAmong returns the silent regions that a database must wait for.
+func (w *Witness) servingAmong(ctx context.Context, id string, missing unheard) ([]string, error) {
+	serves, err := w.Serving(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if needsNone, err := w.needsNoConsent(ctx, id, serves); needsNone || err != nil {
+		return nil, err
+	}
+	return missing.regions(serves), nil
 }
 
 // requireListening is requireHeard for an announcement without a new token.

@@ -34,8 +34,23 @@ type Binding struct {
 	Generation int64 `json:"generation"`
 	// Token is that of the last entry that did not await a region without slots, or nil.
 	Token *storecheck.Position `json:"token,omitempty"`
+	// Intact is the last generation that was given to a database with every checkpoint, or 0.
+	Intact int64 `json:"intact,omitempty"`
+	// Aside is empty unless the database was set aside, and is not recovered yet.
+	Aside Aside `json:"aside,omitempty"`
 
 	revision int64
+}
+
+// rowOf returns the binding's row without its value, for a comparison of its revision.
+func (b Binding) rowOf(site Site) arbiter.In {
+	return arbiter.In{Table: bindingTable, Row: arbiter.Row{Key: site.key(), Rev: b.revision}}
+}
+
+func (b Binding) encode(site Site) (row arbiter.In, err error) {
+	row = b.rowOf(site)
+	row.Value, err = json.Marshal(b)
+	return row, err
 }
 
 func loadBindings(ctx context.Context, a *arbiter.Arbiter) (map[Site]Binding, error) {
@@ -55,10 +70,10 @@ func loadBindings(ctx context.Context, a *arbiter.Arbiter) (map[Site]Binding, er
 		region, database, _ := strings.Cut(row.Key, "/")
 		bindings[Site{region, database}] = b
 	}
+	dropOutdatedAside(bindings)
 	return bindings, nil
 }
 
-// store writes a binding that is unchanged since it was read, and then reads all of them again.
 // CheckedSites returns the databases whose replacement or rollback a coordinator would notice.
 func CheckedSites(ctx context.Context, a *arbiter.Arbiter) (map[Site]bool, error) {
 	bindings, err := loadBindings(ctx, a)
@@ -69,12 +84,13 @@ func CheckedSites(ctx context.Context, a *arbiter.Arbiter) (map[Site]bool, error
 	return checked, err
 }
 
+// store writes a binding that is unchanged since it was read, and then reads all of them again.
 func (w *Witness) store(ctx context.Context, site Site, b Binding) error {
-	value, err := json.Marshal(b)
+	row, err := b.encode(site)
 	if err != nil {
 		return err
 	}
-	if _, err := w.Arbiter.Put(ctx, bindingTable, arbiter.Row{Key: site.key(), Value: value, Rev: b.revision}); err != nil {
+	if _, err := w.Arbiter.PutAll(ctx, row); err != nil {
 		return fmt.Errorf("bind the database of %s: %w", site, err)
 	}
 	return w.readBindings(ctx)
@@ -100,6 +116,9 @@ func (w *Witness) NextGeneration(ctx context.Context, site Site, found int64) (i
 	if !bound {
 		return 0, fmt.Errorf("the database of %s is not registered", site)
 	}
+	if b.Aside == asideWaiting { // Work is still being skipped. The write below fails if that has begun since the read.
+		return 0, fmt.Errorf("the database of %s is set aside", site)
+	}
 	b.Generation = max(b.Generation, found, w.Position(b.ID).Generation) + 1
 	return b.Generation, w.store(ctx, site, b)
 }
@@ -109,13 +128,23 @@ func (w *Witness) storeToken(ctx context.Context, token storecheck.Position) err
 	if err := w.readBindings(ctx); err != nil {
 		return fmt.Errorf("read the participants' databases from the arbiter: %w", err)
 	}
+	site, err := w.siteOf(token.ID)
+	if err != nil {
+		return err
+	}
+	b := w.Bindings()[site]
+	b.Token = &token
+	return w.store(ctx, site, b)
+}
+
+// siteOf returns any site of a database.
+func (w *Witness) siteOf(id string) (Site, error) {
 	for site, b := range w.Bindings() {
-		if b.ID == token.ID {
-			b.Token = &token
-			return w.store(ctx, site, b)
+		if b.ID == id {
+			return site, nil
 		}
 	}
-	return errors.New("the database is no longer registered")
+	return Site{}, errors.New("the database is no longer registered")
 }
 
 // Relay tells a region the tokens in the arbiter. Call it after an operation is recorded, and before it gives that region the slots.

@@ -18,8 +18,11 @@ import (
 //     no answer to a request that it sent without the token.
 //
 // An answer that counts is therefore in the position that the process must have, or is from a database that has the token.
-// Step 3 may miss a coordinator only if the server is not new or has only restarted (roster.go), or if that coordinator has lost its slots (admission.go).
+// Step 3 may miss a coordinator only if the server is not new or has only restarted (roster.go), or if that coordinator has lost its slots (admission.go),
+// or if the database is the home of no account (silence.go).
 // An operator can be wrong about either, so partial.go keeps a record of each entry that has missed a region.
+
+var errSeveralServers = errors.New("its address leads to more than one database")
 
 // meetingKey marks the context of enter's own requests. Their answers still have the challenge.
 type meetingKey struct{}
@@ -72,6 +75,9 @@ func (w *Witness) enter(ctx context.Context, id, endpoint, challenge string) (en
 	ctx, cancel := context.WithTimeout(context.WithValue(ctx, meetingKey{}, true), 6*consultTimeout+checkTimeout)
 	defer cancel()
 	consulted, err := w.consult(ctx)
+	if err == nil && !consulted.complete { // A database that lacks a checkpoint must not get a token.
+		_, err = w.hearArbiter(ctx, id)
+	}
 	if err != nil {
 		return entry{}, err
 	}
@@ -114,7 +120,10 @@ func (w *Witness) enter(ctx context.Context, id, endpoint, challenge string) (en
 	case enrols && hasRoster && home != w.Region && len(missing[home]) > 0: // That region relies on the roster, so it must notice a rollback of it.
 		err = w.storeToken(ctx, token)
 	}
-	if err != nil {
+	if err == nil && len(missing.all()) > 0 {
+		report, err = w.checkWithoutRegion(ctx, endpoint, report, mustWait(report))
+	}
+	if err != nil || refused(id, report) {
 		return entry{}, err
 	}
 	return w.finishEntry(ctx, endpoint, report, complete, missing)
@@ -143,7 +152,7 @@ func (w *Witness) leaveToken(ctx context.Context, endpoint, token string) (store
 	}
 	report, err := w.Ask(ctx, endpoint, storecheck.Request{Do: storecheck.DoFindToken, Token: token})
 	if err == nil && !report.Found {
-		err = errors.New("its address leads to more than one database")
+		err = errSeveralServers
 	}
 	return report, err
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/tasks"
+	"github.com/lockstep-tx/lockstep/region/arbiter"
 	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/registry"
 	"github.com/lockstep-tx/lockstep/region/storecheck"
@@ -177,6 +178,11 @@ func (w *Witness) checkOnce(ctx context.Context, site Site, database *registry.P
 	if report.Roster != nil && report.Problem == nil {
 		if err := w.pruneRoster(ctx, report.Identity.ID, database.Endpoints[w.Region], report.Roster); err != nil {
 			w.Log.Warn("a participant's ended processes were not forgotten; retrying", "participant", site.Database, "err", err)
+		}
+	}
+	if report.Problem == nil {
+		if err := w.checkpointOwners(ctx, database); err != nil && !errors.Is(err, arbiter.ErrChanged) {
+			w.Log.Warn("could not store a checkpoint of a participant's database; retrying", "participant", site.Database, "err", err)
 		}
 	}
 	w.mu.Lock()

@@ -29,6 +29,7 @@ type savedPositions struct {
 // Open reads the bindings and the stored positions. It takes over the other processes' keys, so that those of past ones do not remain.
 func (w *Witness) Open(ctx context.Context) error {
 	w.key = keyPrefix + rand.Text()
+	w.replicaReads.Fetch, w.replicaReads.Timeout = w.readReplicas, checkTimeout
 	if err := w.readBindings(ctx); err != nil {
 		return fmt.Errorf("read the participants' databases from the arbiter: %w", err)
 	}

@@ -16,7 +16,9 @@ import (
 	"golang.org/x/sync/singleflight"
 
 	"github.com/lockstep-tx/lockstep/region/arbiter"
+	"github.com/lockstep-tx/lockstep/region/batching"
 	"github.com/lockstep-tx/lockstep/region/registry"
+	"github.com/lockstep-tx/lockstep/region/slot"
 	"github.com/lockstep-tx/lockstep/region/storecheck"
 	"github.com/lockstep-tx/lockstep/region/topology"
 )
@@ -39,6 +41,8 @@ type Dependencies struct {
 	Member func() string
 	// Serving reads from the arbiter which regions have a slot or may be getting it. It is nil if this is the only region.
 	Serving func(context.Context) (serves func(region string, n int) bool, _ error)
+	// Owners returns the last known owners, or nil. It is nil itself if this is the only region.
+	Owners func() *slot.Map
 	// TrustNewServers lets a new database server serve before every coordinator has heard of it.
 	TrustNewServers bool
 	// Admin calls other coordinators. Participants must use Witness.Transport.
@@ -59,6 +63,9 @@ type Witness struct {
 	caughtUp   sync.Once
 	// allPeersEnrol means that a consultation was complete, and that the last such one found no coordinator of an older release.
 	allPeersEnrol atomic.Bool
+	// By the key of a checkpoint, these have the revision and the EpochSum that this process has written last.
+	checkpointRevisions, checkpointedOwners sync.Map
+	replicaReads                            batching.Merger[Replicas]
 
 	mu sync.Mutex
 	// bindings is replaced, never changed.

@@ -36,6 +36,8 @@ func acknowledged(s *txn.State, i int) (_ posting.Goal, ok bool) {
 		return posting.Released, true
 	case b.One.Status == txn.OpDone:
 		return posting.Held, true
+	case s.Mode == txn.ModeTCC && commit && !s.IsVoid(i): // A record that a failover has read from its decision says nothing of the tries.
+		return posting.Held, true
 	}
 	// The client makes this try, so it may have been acknowledged. If it was not, the cancel releases it.
 	return posting.Held, s.Mode == txn.ModeTCC && b.Try == "" && !ended && s.Phase != txn.PhaseRunning

@@ -76,3 +76,10 @@ func TestADeferredApplyIsNotAcceptedAsALoss(t *testing.T) {
 		t.Errorf("got %v, want an error that leads to another attempt", err)
 	}
 }
+
+func TestACommitThatWasReadFromItsDecisionHasItsHolds(t *testing.T) {
+	s := &txn.State{Mode: txn.ModeTCC, Phase: txn.PhaseCommitting, Branches: []txn.Branch{{ID: "1", Try: "t", Confirm: "c", Cancel: "x"}}}
+	if goal, ok := acknowledged(s, 0); !ok || goal != posting.Held {
+		t.Errorf("got %v, %t", goal, ok)
+	}
+}

@@ -25,7 +25,7 @@ const (
 
 // listClientDriven needs the operator's consent if any was open or has finished since the database was last intact.
 func (r *recovery) listClientDriven(ctx context.Context, open []*record.Tx) error {
-	if !slices.ContainsFunc(r.databases, func(d registry.Participant) bool { return !r.onlyReplicas(&d, r.owners) }) {
+	if !r.hasHomes() {
 		return nil
 	}
 	var lost []string

@@ -2,6 +2,7 @@ package storerecovery
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -10,17 +11,24 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/definitions"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/participantstore"
 	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/region/history"
+	"github.com/lockstep-tx/lockstep/region/place"
+	"github.com/lockstep-tx/lockstep/region/protocol"
 	"github.com/lockstep-tx/lockstep/region/registry"
 	"github.com/lockstep-tx/lockstep/region/slot"
 	"github.com/lockstep-tx/lockstep/region/storecheck"
+	"github.com/lockstep-tx/lockstep/region/survival"
 )
 
 // This file takes the finished transactions from another region's database.
 
 // restoreFinished prefers another region, because that also has the transactions whose payloads the journal has dropped.
 func (r *recovery) restoreFinished(ctx context.Context, open []*record.Tx) error {
+	if r.isIntact {
+		return r.replayUnapplied(ctx)
+	}
 	var noSource error
 	sourcesOf := make([][]string, len(r.databases))
 	for i, database := range r.databases {
@@ -30,6 +38,14 @@ func (r *recovery) restoreFinished(ctx context.Context, open []*record.Tx) error
 				return errors.Join(fmt.Errorf("%s cannot supply the history of %s", r.source, database.Name), unusable)
 			}
 			sources = []string{r.source}
+		}
+		if database.Can.Apply && len(sources) == 0 {
+			if err := r.permitWithoutDefinitions(ctx, &database, unusable); err != nil {
+				return err
+			}
+			if err := r.restoreKept(ctx, &database); err != nil {
+				return err
+			}
 		}
 		if sourcesOf[i] = sources; len(sources) == 0 || !database.Can.History {
 			noSource = errors.Join(noSource, fmt.Errorf("no other region can supply the history of %s", database.Name), unusable)
@@ -60,12 +76,61 @@ func (r *recovery) restoreFinished(ctx context.Context, open []*record.Tx) error
 	return r.replayJournal(ctx, open, noSource)
 }
 
+// permitWithoutDefinitions keeps a replicated database under --survive region from being recovered without a source.
+//
+// The journal has no openings or freezes. A replay would make the database look current, and it would then pay from a frozen account.
+// A covered region, or a database that was set aside, waits for a source, because nothing depends on it yet.
+// Any region continues if an operator accepts the loss.
+func (r *recovery) permitWithoutDefinitions(ctx context.Context, database *registry.Participant, unusable error) error {
+	roster, _, rosterErr := r.Witness.Arbiter.Roster(ctx)
+	replicas, err := participantstore.LoadReplicas(ctx, r.Witness.Arbiter)
+	if err := errors.Join(rosterErr, err); err != nil {
+		return err
+	}
+	member, isLast := roster.Regions[r.Region], replicas.IsLast(r.Region, database)
+	if copiesAtRejoin := !member.Covered && member.State != survival.Current && !isLast; copiesAtRejoin {
+		return nil
+	}
+	loss := fmt.Errorf("no other region can supply the openings and freezes of %s, and %s could serve without them", database.Name, r.Region)
+	mayWait := member.State != survival.Current && !isLast || replicas.IsIncomplete(r.site)
+	if r.acceptLoss.Load() || !mayWait {
+		return r.needConsent("%w", errors.Join(loss, unusable))
+	}
+	return errors.Join(loss, unusable)
+}
+
+// restoreKept gives a database that has no source the definitions that the arbiter still has.
+func (r *recovery) restoreKept(ctx context.Context, database *registry.Participant) error {
+	var others []string
+	for _, other := range r.table.Databases() {
+		if other.Name != database.Name {
+			others = append(others, other.Name)
+		}
+	}
+	err := place.RestoreDefinitionsIn(ctx, r.Witness.Arbiter, r.client("").HTTP, r.table, r.Region, others...)
+	if errors.Is(err, place.ErrDefinitionsNotTaken) {
+		r.addCase(fmt.Sprintf("the openings and freezes that follow a conflict were not restored: %v", err))
+		return nil
+	}
+	return err
+}
+
 // sources returns the regions whose replica of a database is current, and why the others are not.
 func (r *recovery) sources(ctx context.Context, database *registry.Participant) (regions []string, unusable error) {
 	deployment := r.Place.Deployment()
+	var roster survival.Roster
+	if survival.AnyStrict(r.owners) {
+		if roster, _, unusable = r.Witness.Arbiter.Roster(ctx); unusable != nil {
+			return nil, unusable
+		}
+	}
 	for _, region := range deployment.Members() {
 		failedOver := r.owners.Unrecovered()[deployment.Index(region)]
 		if !database.Can.Apply || region == r.Region || database.Endpoints[region] == "" || failedOver {
+			continue
+		}
+		if len(roster.NotCurrent([]string{region})) > 0 { // It may lack definitions that only the arbiter has.
+			unusable = errors.Join(unusable, fmt.Errorf("region %s is not current", region))
 			continue
 		}
 		report, err := r.Witness.Ask(ctx, database.Endpoints[region], storecheck.Request{Do: storecheck.DoCheck})
@@ -114,7 +179,33 @@ func (r *recovery) copyFrom(ctx context.Context, database *registry.Participant,
 	for _, account := range slices.Sorted(maps.Keys(blocked)) {
 		r.addCase(fmt.Sprintf("account %q is blocked: %s", account, blocked[account].Cause))
 	}
-	return err
+	if err != nil {
+		return err
+	}
+	return r.copyDamageBlocks(ctx, database, source)
+}
+
+// copyDamageBlocks keeps the copy of a damaged account from serving, or from passing for a second opinion.
+func (r *recovery) copyDamageBlocks(ctx context.Context, database *registry.Participant, source string) error {
+	var listed struct{ Accounts []place.AccountProblem }
+	raw, err := r.send(ctx, http.MethodGet, database.Endpoints[source], protocol.Blocks, nil)
+	if err == nil {
+		err = json.Unmarshal(raw, &listed)
+	}
+	if err != nil {
+		return fmt.Errorf("list the blocked accounts: %w", err)
+	}
+	for _, block := range listed.Accounts {
+		if !history.IsDamageBlock(block.Cause) {
+			continue
+		}
+		request := map[string]string{"do": "isolate", "account": block.Account, "cause": block.Cause}
+		if err := r.client(database.Endpoints[r.Region]).Post(ctx, protocol.Repair, request, nil); err != nil {
+			return fmt.Errorf("block account %q: %w", block.Account, err)
+		}
+		r.addCase(fmt.Sprintf("account %q is blocked: %s", block.Account, block.Cause))
+	}
+	return nil
 }
 
 // awaitApplied waits until a region's replicas have everything that this region's journal has now.

@@ -2,6 +2,7 @@ package storerecovery
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"path/filepath"
 	"strings"
@@ -12,9 +13,11 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
 	"github.com/lockstep-tx/lockstep/region/arbiter"
+	"github.com/lockstep-tx/lockstep/region/arbiter/arbitertest"
 	"github.com/lockstep-tx/lockstep/region/journal"
 	"github.com/lockstep-tx/lockstep/region/journal/sample"
 	"github.com/lockstep-tx/lockstep/region/registry"
+	"github.com/lockstep-tx/lockstep/region/survival"
 )
 
 type withWest struct{ OneRegion }
@@ -108,5 +111,39 @@ func TestAJournalThatHasLostRowsIsNotReplayedWithoutConsent(t *testing.T) {
 	r.JournalLoss = func(context.Context) (journalguard.Loss, error) { return journalguard.Loss{Slots: []int{7}}, nil }
 	if err := r.restoreFinished(t.Context(), nil); !needsConsent(err) || !strings.Contains(err.Error(), "the journal has lost transactions in 1 slots") {
 		t.Errorf("got %v", err)
+	}
+}
+
+func TestACoveredRegionWaitsForASourceOfItsDefinitions(t *testing.T) {
+	reachedReplay := errors.New("the replay has begun")
+	for name, c := range map[string]struct {
+		isCovered, acceptsLoss, replays bool
+		cases                           int
+	}{
+		"covered":              {isCovered: true},
+		"the loss is accepted": {isCovered: true, acceptsLoss: true, replays: true, cases: 1},
+		"the cover has ended":  {replays: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := recovering(t, 0, inspected{})
+			r.databases[0].Can = &registry.Capabilities{Apply: true, History: true}
+			r.acceptLoss.Store(c.acceptsLoss)
+			r.JournalLoss = func(context.Context) (journalguard.Loss, error) { return journalguard.Loss{}, reachedReplay }
+			r.Witness.Arbiter, _ = arbitertest.Start(t)
+			roster, err := json.Marshal(survival.Roster{Phase: survival.On, Regions: map[string]survival.Member{"east": {Covered: c.isCovered}}})
+			if err != nil {
+				t.Fatal(err)
+			}
+			if _, err := r.Witness.Arbiter.Put(t.Context(), survival.Table, arbiter.Row{Key: survival.RosterKey, Value: roster}); err != nil {
+				t.Fatal(err)
+			}
+			err = r.restoreFinished(t.Context(), nil)
+			if _, hasStopped := errors.AsType[stop](err); err == nil || hasStopped || errors.Is(err, reachedReplay) != c.replays {
+				t.Errorf("got %v; want a replay: %t, or else another attempt", err, c.replays)
+			}
+			if cases := r.progress().Cases; len(cases) != c.cases {
+				t.Errorf("the cases are %q, want %d", cases, c.cases)
+			}
+		})
 	}
 }

@@ -15,7 +15,6 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
 	"github.com/lockstep-tx/lockstep/region/delay"
-	"github.com/lockstep-tx/lockstep/region/registry"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
@@ -78,7 +77,7 @@ type listing struct {
 // listOpen needs the holder of every slot: a silent one may have a hold on any account. A database with only replicas has no holds.
 func (r *recovery) listOpen(ctx context.Context) (listing, error) {
 	all := listing{heads: map[chain]uint64{}}
-	if !slices.ContainsFunc(r.databases, func(d registry.Participant) bool { return !r.onlyReplicas(&d, r.owners) }) {
+	if !r.hasHomes() {
 		return all, nil
 	}
 	deployment := r.Place.Deployment()
@@ -117,7 +116,9 @@ func (r *recovery) listRegion(ctx context.Context, all *listing, name string, or
 	}
 	for n, owner := range r.owners {
 		// A slot that a failover has just taken may wait for this database before it gets a holder.
-		if _, listed := all.heads[chain{origin, n}]; owner.Region == name && !listed && (owner.Lost == 0 || !answered) {
+		// After a complete failover, the recovery must restore that slot's decisions before it makes the database a home.
+		mayBeUnlisted := owner.Lost != 0 && answered && !owner.Risk.Complete
+		if _, listed := all.heads[chain{origin, n}]; owner.Region == name && !listed && !mayBeUnlisted {
 			return errors.Join(fmt.Errorf("no coordinator has reported slot %d; start the region, or fail it over", n), failures)
 		}
 	}

@@ -44,6 +44,8 @@ type recovery struct {
 	owners   *slot.Map
 	// databases are those of this region's participants that use the database. Participants can share one.
 	databases []registry.Participant
+	// isIntact is participantstore.Witness.IsIntact.
+	isIntact bool
 	// mayHaveForked means that identity.IntactMillis was lowered for that reason.
 	mayHaveForked bool
 	// oldestKeptMillis is when the database acknowledged the earliest branch without a time in its gid that it still has, or 0.
@@ -73,10 +75,7 @@ func (r *recovery) progress() (p Progress) {
 	return p
 }
 
-func (r *recovery) ended() bool {
-	p := r.progress()
-	return p.Done || p.Stopped != ""
-}
+func (r *recovery) ended() bool { return r.progress().hasEnded() }
 
 func (r *recovery) report(step string) { r.update(func(p *Progress) { p.Step = step }) }
 
@@ -109,6 +108,7 @@ func (r *recovery) run(ctx context.Context) {
 			return
 		}
 		if stopped, ok := errors.AsType[stop](err); ok {
+			err = r.suspendAside(ctx, err)
 			r.Log.Error("the recovery of a participant's database needs an operator", "participant", r.site.Database, "err", err, "runbook", "docs/"+participantstore.Runbook)
 			r.update(func(p *Progress) {
 				p.Stopped = err.Error()
@@ -135,6 +135,9 @@ func (r *recovery) attempt(ctx context.Context) error {
 	}
 	found, err := r.check(ctx, database)
 	if err != nil || found.Problem == nil {
+		return r.suspendAside(ctx, err)
+	}
+	if err := r.resumeAside(ctx); err != nil {
 		return err
 	}
 	if err := r.begin(ctx, database, found); err != nil {
@@ -147,6 +150,9 @@ func (r *recovery) attempt(ctx context.Context) error {
 		return errors.New("slots have moved during the recovery, so it starts again")
 	}
 	if err := r.Witness.Save(ctx); err != nil {
+		return err
+	}
+	if err := r.Witness.EndAside(ctx, r.identity.ID, r.identity.Generation); err != nil {
 		return err
 	}
 	finished, err := r.Witness.Ask(ctx, database.Endpoints[r.Region], storecheck.Request{Do: storecheck.DoFinish, Identity: r.identity})
@@ -204,7 +210,7 @@ func (r *recovery) admitServer(ctx context.Context, database *registry.Participa
 
 // begin marks the database, unless an earlier attempt has.
 func (r *recovery) begin(ctx context.Context, database *registry.Participant, found storecheck.Report) error {
-	id := r.Witness.Bindings()[r.site].ID
+	id := r.id()
 	if found.Problem.Cause == storecheck.Foreign {
 		if err := r.requireUnused(ctx, database, found.Identity); err != nil {
 			return err
@@ -230,6 +236,7 @@ func (r *recovery) begin(ctx context.Context, database *registry.Participant, fo
 	}
 	r.force = false
 	r.identity = found.Identity
+	r.isIntact = r.source == "" && r.Witness.IsIntact(id) && r.identity.Generation == r.Witness.Position(id).Generation
 	unforked, err := r.Witness.UnforkedUntil(ctx, id)
 	if err != nil {
 		return err
@@ -239,9 +246,7 @@ func (r *recovery) begin(ctx context.Context, database *registry.Participant, fo
 	r.identity.IntactMillis = min(r.identity.IntactMillis, unforked) // A fork can lack commits from before its own last one.
 	r.table = r.Witness.Table()
 	r.owners = r.Place.Owners()
-	r.databases = slices.DeleteFunc(r.table.Databases(), func(d registry.Participant) bool {
-		return r.Witness.Bindings()[participantstore.Site{Region: r.Region, Database: d.Name}].ID != id
-	})
+	r.databases = r.sharing(r.table)
 	if r.owners == nil {
 		return errors.New("the slots' owners are not known yet")
 	}

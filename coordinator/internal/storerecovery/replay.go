@@ -138,7 +138,7 @@ func (r *recovery) replayJournal(ctx context.Context, open []*record.Tx, noSourc
 			return err
 		}
 	}
-	if slices.ContainsFunc(r.databases, func(d registry.Participant) bool { return !r.onlyReplicas(&d, r.owners) }) {
+	if r.hasHomes() {
 		if err := r.requireOtherServices(ctx, strays); err != nil {
 			return err
 		}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/coordinator/internal/participantstore"
 	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/registry"
 )
@@ -26,6 +27,7 @@ func (s *Service) replicas(source string) (names []string, _ error) {
 	for _, d := range table.Databases() {
 		switch {
 		case d.EffectivePlacement() != registry.Replicated:
+		case s.Witness.Replicas().IsAside(participantstore.Site{Region: s.Region, Database: d.Name}): // Its own recovery copies everything.
 		case d.Can == nil || !d.Can.History || d.Endpoints[source] == "" || !s.Witness.Checks(&d):
 			return nil, fmt.Errorf("participant %s cannot copy its history from %s; seed the region from a backup (docs/backup.md)", d.Name, source)
 		default:

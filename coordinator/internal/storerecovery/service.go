@@ -63,6 +63,8 @@ type Progress struct {
 	NotCompared string `json:"not_compared,omitempty"`
 }
 
+func (p Progress) hasEnded() bool { return p.Done || p.Stopped != "" }
+
 // Service is one coordinator's recoveries. Set the exported fields, and then call Run.
 type Service struct {
 	Region  string
@@ -99,10 +101,17 @@ func (s *Service) Recover(in Request) (_ Progress, started bool, _ error) {
 	if _, err := s.database(in.Database); err != nil {
 		return Progress{Stopped: err.Error(), Unchecked: true}, false, nil
 	}
+	site := participantstore.Site{Region: s.Region, Database: in.Database}
+	if s.Witness.Replicas().IsIncomplete(site) && !s.Leads() {
+		return Progress{}, false, errors.New("the database is set aside, and another coordinator of this region recovers it")
+	}
+	if in.AcceptLoss && in.Resume {
+		s.shareConsent(site)
+	}
 	r := s.recoveries[in.Database]
 	if started = r == nil || in.Resume && r.ended(); started {
 		previous := r
-		r = &recovery{Service: s, site: participantstore.Site{Region: s.Region, Database: in.Database}, token: rand.Text(), force: in.Force && in.Resume, source: in.source}
+		r = &recovery{Service: s, site: site, token: rand.Text(), force: in.Force && in.Resume, source: in.source}
 		if in.onStart != nil {
 			in.onStart(r)
 		} else if previous != nil && !previous.reported { // Nobody has seen the cases of an automatic recovery.
@@ -132,7 +141,7 @@ func (s *Service) database(name string) (*registry.Participant, error) {
 }
 
 // Run serves Recover until ctx ends. It also recovers the databases that hold only replicas, as after a failover, by itself:
-// those have no data of their own, so there is nothing for an operator to decide.
+// those have no data of their own, so there is nothing for an operator to decide. Neither is there for one that is intact or set aside.
 func (s *Service) Run(ctx context.Context) {
 	s.mu.Lock()
 	s.life = ctx
@@ -141,9 +150,11 @@ func (s *Service) Run(ctx context.Context) {
 	defer s.wait()
 	started := map[participantstore.Site]*storecheck.Problem{}
 	for delay.Sleep(ctx, time.Second) == nil {
+		if s.Leads() {
+			s.suspendAbandoned(ctx)
+		}
 		for site, problem := range s.Witness.Problems() {
-			database, err := s.database(site.Database)
-			if err != nil || started[site] == problem || problem.Cause == storecheck.NewServer || !s.Leads() || s.isSeeding.Load() || !s.onlyReplicas(database, s.Place.Owners()) {
+			if !s.Leads() || s.isSeeding.Load() || !s.isDue(ctx, site, problem, started[site] == problem) {
 				continue
 			}
 			started[site] = problem
@@ -152,6 +163,32 @@ func (s *Service) Run(ctx context.Context) {
 			}
 		}
 	}
+}
+
+// isDue reports whether a database's recovery starts by itself. hasStarted means that one has, for the same verdict.
+func (s *Service) isDue(ctx context.Context, site participantstore.Site, problem *storecheck.Problem, hasStarted bool) bool {
+	database, err := s.database(site.Database)
+	switch {
+	case err != nil || problem.Cause == storecheck.NewServer:
+		return false
+	case s.Witness.Replicas().IsIncomplete(site):
+		last, _ := s.progressOf(site.Database)
+		return !last.NeedsConsent && s.mayResume(ctx)
+	case hasStarted:
+		return false
+	}
+	isIntact := problem.Cause == storecheck.Recovering && s.Witness.IsIntact(s.Witness.Bindings()[site].ID)
+	return isIntact || s.onlyReplicas(database, s.Place.Owners())
+}
+
+// progressOf returns that of this process's latest recovery of a database.
+func (s *Service) progressOf(database string) (_ Progress, exists bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if r := s.recoveries[database]; r != nil {
+		return r.progress(), true
+	}
+	return Progress{}, false
 }
 
 // wait holds the lock, so that no recovery starts meanwhile.

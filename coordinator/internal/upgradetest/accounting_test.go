@@ -144,8 +144,8 @@ func (a *accounting) keepReports(t *testing.T) {
 	const auditPath = "/audit?limit=1000"
 	base, reportPath := a.gateway.operator.urls[inWest], "/reports/"+a.day
 	var report object
-	eventually(t, func(ctx context.Context) error {
-		must(t, request(ctx, http.MethodGet, base+reportPath, "", &report))
+	eventually(t, func(context.Context) error {
+		get(t, base+reportPath, &report)
 		if !includes(report, object{"balanced": true, "checked": true}) {
 			return fmt.Errorf("the old release's books do not balance: %v", report)
 		}

@@ -149,7 +149,7 @@ func awaitFields(t *testing.T, target string, want object) {
 	t.Helper()
 	eventually(t, func(context.Context) error {
 		var got object
-		must(t, request(t.Context(), http.MethodGet, target, "", &got))
+		get(t, target, &got)
 		if !includes(got, want) {
 			return fmt.Errorf("%s returns %v, want %v", target, got, want)
 		}

@@ -109,6 +109,22 @@ func post(t *testing.T, target, body string) {
 	must(t, request(t.Context(), http.MethodPost, target, body, nil))
 }
 
+// errUnavailable is a 503, with which a service asks its client to repeat the request.
+var errUnavailable = errors.New("unavailable")
+
+// get repeats a read while the service is unavailable, as it is until a coordinator has checked its database after a start.
+// Any other error fails the test.
+func get(t *testing.T, target string, result any) {
+	t.Helper()
+	eventually(t, func(context.Context) error {
+		err := request(t.Context(), http.MethodGet, target, "", result)
+		if !errors.Is(err, errUnavailable) {
+			must(t, err)
+		}
+		return err
+	})
+}
+
 // request requires a 2xx response and decodes it into result, unless that is nil.
 func request(ctx context.Context, method, target, body string, result any) error {
 	req, err := http.NewRequestWithContext(ctx, method, target, strings.NewReader(body))
@@ -118,6 +134,9 @@ func request(ctx context.Context, method, target, body string, result any) error
 	status, raw, err := exchange(req)
 	if err != nil {
 		return err
+	}
+	if status == http.StatusServiceUnavailable {
+		return fmt.Errorf("%s %s: %w: %s", method, target, errUnavailable, raw)
 	}
 	if status/100 != 2 {
 		return fmt.Errorf("%s %s: %d: %s", method, target, status, raw)

@@ -16,6 +16,8 @@ import (
 // peersNotice is how long coordinators that are stopped together need to see each other's reports.
 const peersNotice = 2 * reportEvery
 
+var errNoHeir = errors.New("no other region can take its slots")
+
 // departure is safe for concurrent use.
 type departure struct {
 	hasBegun atomic.Bool
@@ -36,7 +38,11 @@ func (w *Watcher) Leave(ctx context.Context) error {
 		case survival.StopDrained:
 			return nil
 		case survival.StopUndrained:
-			return errors.New("no other region can take its slots")
+			return errNoHeir
+		case survival.StopUnlessHeirReports:
+			if time.Since(began) > survival.SilentFor {
+				return errNoHeir
+			}
 		case survival.StopBesidePeer:
 			if time.Since(began) > peersNotice {
 				return nil

@@ -78,6 +78,7 @@ type Watcher struct {
 
 	// The rest belongs to Run.
 	detector survival.Detector
+	cpu      cpuMeter
 	beat     uint64
 	lastRead time.Time
 	gone     []string
@@ -255,6 +256,7 @@ func (w *Watcher) nextReport() *survival.Report {
 	report.Beat, report.Problem = w.beat, w.problem
 	report.Parts, report.Usage = w.Observe()
 	report.Peak, report.Leaving, report.FollowsIntentions = w.detector.Peak(), w.IsLeaving(), true
+	report.Checkpoints = true
 	return &report
 }
 
@@ -298,7 +300,8 @@ func (w *Watcher) observe(ctx context.Context) (view survival.View, roster arbit
 	}
 	view.JustChanged = time.Since(w.rosterSince) < survival.Precedence
 	view.Regions = w.detector.Read(survival.Reading{Self: view.Self, Regions: deployment.Members(), Reports: reports,
-		Elapsed: time.Since(w.lastRead), Roster: view.Roster, Pulses: w.pinger.read()})
+		Elapsed: time.Since(w.lastRead), Roster: view.Roster, Pulses: w.pinger.read(),
+		IsSaturated: w.isSaturated(), IsRebalancing: view.IsRebalancing()})
 	if own.Leaving {
 		w.departure.verdict.Store(int32(survival.DecideStop(view)))
 	}

@@ -255,8 +255,9 @@ type BranchAnswer struct {
 	Status        uint32                 `protobuf:"varint,1,opt,name=status,proto3" json:"status,omitempty"`  // the HTTP status that a single call would have been answered with; 0 is no answer
 	Message       string                 `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"` // why, where it is not 200
 	Result        []byte                 `protobuf:"bytes,3,opt,name=result,proto3" json:"result,omitempty"`
-	Changes       string                 `protobuf:"bytes,4,opt,name=changes,proto3" json:"changes,omitempty"` // of a try that succeeded: the value of the header Lockstep-Changes
-	Cause         string                 `protobuf:"bytes,5,opt,name=cause,proto3" json:"cause,omitempty"`     // of a refusal: the value of the header Lockstep-Cause
+	Changes       string                 `protobuf:"bytes,4,opt,name=changes,proto3" json:"changes,omitempty"`                            // of a try that succeeded: the value of the header Lockstep-Changes
+	Cause         string                 `protobuf:"bytes,5,opt,name=cause,proto3" json:"cause,omitempty"`                                // of a refusal: the value of the header Lockstep-Cause
+	HeldAccount   string                 `protobuf:"bytes,6,opt,name=held_account,json=heldAccount,proto3" json:"held_account,omitempty"` // of a refusal: the value of the header Lockstep-Held-Account
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -326,6 +327,13 @@ func (x *BranchAnswer) GetCause() string {
 	return ""
 }
 
+func (x *BranchAnswer) GetHeldAccount() string {
+	if x != nil {
+		return x.HeldAccount
+	}
+	return ""
+}
+
 var File_participants_branch_batchpb_batch_proto protoreflect.FileDescriptor
 
 const file_participants_branch_batchpb_batch_proto_rawDesc = "" +
@@ -355,13 +363,14 @@ const file_participants_branch_batchpb_batch_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"M\n" +
 	"\n" +
 	"BatchReply\x12?\n" +
-	"\aanswers\x18\x01 \x03(\v2%.lockstep.participant.v1.BranchAnswerR\aanswers\"\x88\x01\n" +
+	"\aanswers\x18\x01 \x03(\v2%.lockstep.participant.v1.BranchAnswerR\aanswers\"\xab\x01\n" +
 	"\fBranchAnswer\x12\x16\n" +
 	"\x06status\x18\x01 \x01(\rR\x06status\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12\x16\n" +
 	"\x06result\x18\x03 \x01(\fR\x06result\x12\x18\n" +
 	"\achanges\x18\x04 \x01(\tR\achanges\x12\x14\n" +
-	"\x05cause\x18\x05 \x01(\tR\x05causeB=Z;github.com/lockstep-tx/lockstep/participants/branch/batchpbb\x06proto3"
+	"\x05cause\x18\x05 \x01(\tR\x05cause\x12!\n" +
+	"\fheld_account\x18\x06 \x01(\tR\vheldAccountB=Z;github.com/lockstep-tx/lockstep/participants/branch/batchpbb\x06proto3"
 
 var (
 	file_participants_branch_batchpb_batch_proto_rawDescOnce sync.Once

@@ -26,6 +26,8 @@ type Definition struct {
 	Account  string `json:"account"`
 	Revision int64  `json:"revision"`
 	Body     string `json:"body"`
+	// IsRowless means that the sender's Store.Rowless has named the account. It is set only while the definition is received.
+	IsRowless bool `json:"-"`
 }
 
 // NoAccount is the key of a row in which the store's owner may keep its own state. No release lists or delivers that row.
@@ -68,6 +70,8 @@ type Store struct {
 	ReceiveAll func(ctx context.Context, definitions []Definition) (map[string]error, error)
 	// Withdrawn, if set, marks the accounts that no longer have the given definitions.
 	Withdrawn func(ctx context.Context, tx *sql.Tx, definitions []Definition) (map[string]bool, error)
+	// Rowless, if set, returns the closed accounts whose rows were deleted. A region that lacks them must not insert those rows.
+	Rowless func(ctx context.Context, accounts []string) ([]string, error)
 
 	written, delivered signal
 	polledMillis       atomic.Int64

@@ -20,7 +20,8 @@ type Table[S any] interface {
 	Complete(id string, row, recorded S) S
 	// Opening returns the state with which an existing row is adopted.
 	Opening(id string, row S) (S, error)
-	Write(ctx context.Context, tx *sql.Tx, changes []Change[S]) error
+	// Write returns, by id, why the database has rejected all or part of a change that is not Exact.
+	Write(ctx context.Context, tx *sql.Tx, changes []Change[S]) (rejected map[string]error, _ error)
 }
 
 // Rows has the methods of Table that do not depend on the state's type.
@@ -29,6 +30,8 @@ type Rows interface {
 	List(ctx context.Context, q bulk.Querier, after *string, limit int) ([]string, error)
 	// Admit returns barrier.ErrRefused for a new try whose confirm the database would reject. Any other error ends the transaction.
 	Admit(ctx context.Context, tx *sql.Tx, k barrier.BranchKey, payload string) error
+	// PostedNeedsRow reports whether Table.Posted skips something for an account without a row.
+	PostedNeedsRow() bool
 	// Answer serves the names in a coordinator's Read that are questions to the table, and not accounts.
 	Answer(ctx context.Context, names []string) (map[string]json.RawMessage, error)
 }
@@ -41,7 +44,7 @@ type Change[S any] struct {
 	Before, Completed *S
 	// Overwrites means that a repair, and not a branch, has produced the state.
 	Overwrites bool
-	// Exact requires an error if the database cannot take the state. Otherwise that part is left out, and is reported as drift,
-	// so that it stops no confirm, handover or recovery.
+	// Exact requires an error if the database cannot take the state. Otherwise that part is left out, so that it stops no
+	// confirm, handover or recovery.
 	Exact bool
 }

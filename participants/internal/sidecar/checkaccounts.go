@@ -88,7 +88,7 @@ func (a *accountCheck) compare(ctx context.Context, tx *sql.Tx, page recordPage)
 			}
 		}
 		row, exists := rows[account.ID]
-		if !exists && a.hasNewKey {
+		if !exists && !account.Closed && a.hasNewKey {
 			a.withoutRow = account.ID
 		}
 		if a.last == nil { // A value in any record proves that an older release has listed the column.

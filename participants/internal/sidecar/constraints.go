@@ -26,7 +26,7 @@ func (l *layout) checkConstraints() {
 		}
 		l.requireFixed("unique index", index.Name, index.Columns)
 		if slices.ContainsFunc(index.Columns, func(name string) bool { return l.fieldNamed(name) != nil }) {
-			l.findings.add(Warning, "the unique index %q on %q is checked in each region alone, so two rows with equal values from two regions do not replicate; use values that cannot collide", index.Name, index.Columns)
+			l.findings.add(Warning, "the unique index %q on %q is checked in each region alone, so two regions can open accounts with equal values at once; each then lacks the other's row until you close one account", index.Name, index.Columns)
 		}
 	}
 }
@@ -59,6 +59,7 @@ func (l *layout) forbidClosing(personal *field, cause error) {
 
 // requireFixed is for a constraint that the sidecar cannot keep while its columns change.
 func (l *layout) requireFixed(kind, name string, columns []string) {
+	l.mayRejectCounters = l.mayRejectCounters || slices.ContainsFunc(columns, l.isCounterNamed)
 	for _, sqlName := range columns {
 		switch f := l.fieldNamed(sqlName); {
 		case f == nil, slices.Contains(l.AllowConstraints, name):
@@ -72,6 +73,11 @@ func (l *layout) requireFixed(kind, name string, columns []string) {
 	}
 }
 
+func (l *layout) isCounterNamed(name string) bool {
+	f := l.fieldNamed(name)
+	return f != nil && f.isCounter()
+}
+
 // fileAddsTo reports whether a plan in the file changes a counter.
 func (c *Config) fileAddsTo(col *column) bool {
 	for _, t := range c.Branches {
@@ -83,6 +89,7 @@ func (c *Config) fileAddsTo(col *column) bool {
 }
 
 func (l *layout) judgeCheck(check catalog.Check) {
+	l.mayRejectCounters = l.mayRejectCounters || check.Unvalidated // It rejects every update of an older row that breaks it.
 	var counters []*field
 	for _, name := range check.Columns {
 		switch f := l.fieldNamed(name); {
@@ -104,6 +111,7 @@ func (l *layout) judgeCheck(check catalog.Check) {
 	case !mayChange, slices.Contains(l.AllowConstraints, check.Name):
 		l.requireFixed(checkKind, check.Name, check.Columns)
 	default:
+		l.mayRejectCounters = true
 		remedy := "drop it, or list all of its columns as counters and state it as their min and max"
 		if isUnderstood {
 			l.admitted = append(l.admitted, required...) // If it was added while the sidecar runs, the open holds must still end.
@@ -118,7 +126,7 @@ func (l *layout) judgeCheck(check catalog.Check) {
 // inequalitiesOf understands a constraint that compares sums of counters of one scale.
 func (l *layout) inequalitiesOf(check catalog.Check) (all []inequality, isUnderstood bool) {
 	parsed, isUnderstood := l.sql.Inequalities(check)
-	isOther := func(name string) bool { return l.fieldNamed(name) == nil || !l.fieldNamed(name).isCounter() }
+	isOther := func(name string) bool { return !l.isCounterNamed(name) }
 	if !isUnderstood || slices.ContainsFunc(check.Columns, isOther) {
 		return nil, false
 	}

@@ -156,7 +156,9 @@ func TestAConstraintThatIsAddedLaterStopsNoConfirm(t *testing.T) {
 		hold.succeeds(east, "confirm")
 		east.want("GET /accounts/1", "", 200, `"note":"b"`)
 		must(t, sqldb.InTx(t.Context(), east.db, func(tx *sql.Tx) error { // A recovery writes so.
-			return east.table.Write(t.Context(), tx, []change{{ID: "3", State: state{Texts: map[string]replicated.Value{"note": "a"}}}, {ID: "4"}})
+			rejected, err := east.table.Write(t.Context(), tx, []change{{ID: "3", State: state{Texts: map[string]replicated.Value{"note": "a"}}}, {ID: "4"}})
+			contains(t, rejected, "map[3:rejected_value")
+			return err
 		}))
 		east.has("SELECT * FROM cards ORDER BY id", "1 105 a; 2 100 b; 4 0 ")
 	})

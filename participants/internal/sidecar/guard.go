@@ -22,6 +22,8 @@ const (
 	guardPrefix = "lockstep_guard_"
 	// ownComment starts the sidecar's statements on PostgreSQL. Unlike a setting it needs no further statement, and passes a pooler.
 	ownComment = "/* lockstep */"
+	// anyRecords stands for the result of findRecords where only the triggers' names matter.
+	anyRecords = "lockstep_account"
 	// createWriter is for SQLite, where a trigger can see only tables. It has a row only inside the sidecar's transactions.
 	createWriter = "CREATE TABLE IF NOT EXISTS lockstep_writer (writing integer)"
 )
@@ -52,20 +54,21 @@ func (l *layout) pastGuard(ctx context.Context, tx *sql.Tx, write func() error) 
 // trigger rejects an event if its condition holds. Its name has a digest of its definition, so an outdated one is recognized.
 type trigger struct{ name, event, condition, message string }
 
-func (l *layout) guard() []trigger {
+// guard takes the result of findRecords, on which the names do not depend.
+func (l *layout) guard(records string) []trigger {
 	guarded := slices.DeleteFunc(slices.Concat(l.key, l.fields), func(f *field) bool { return f.CopyOnly })
 	all := []trigger{
 		{event: "UPDATE", condition: joinEach(guarded, " OR ", (*field).isChanged), message: "change the listed columns through the sidecar; the row may have changed since it was loaded"},
-		{event: "DELETE", condition: "1 = 1", message: "close the account through the sidecar instead of deleting its row"},
+		{event: "DELETE", condition: "NOT " + l.isOldRowClosed(records), message: "close the account through the sidecar before you delete its row"},
 	}
 	if l.IDs == idsBySidecar {
 		all = append(all, trigger{event: "INSERT", condition: "1 = 1", message: "create the row through the sidecar, with POST /ids and POST /accounts"})
 	}
 	if l.dialect.Dialect == barrier.PostgreSQL {
-		all = append(all, trigger{event: "TRUNCATE", condition: "1 = 1", message: all[1].message})
+		all = append(all, trigger{event: "TRUNCATE", condition: "1 = 1", message: "close each account through the sidecar, and then delete its row"})
 	}
 	for i, t := range all {
-		all[i].name = guardPrefix + strings.ToLower(t.event) + "_" + digest(l.sql.Name + t.condition)[:12]
+		all[i].name = guardPrefix + strings.ToLower(t.event) + "_" + digest(l.sql.Name + strings.Replace(t.condition, records, anyRecords, 1))[:12]
 	}
 	return all
 }
@@ -109,7 +112,7 @@ func (l *layout) inSchema(name string) string {
 }
 
 // guardStatements returns the statements that leave exactly the wanted triggers. It adds before it drops, so no write slips through.
-func (l *layout) guardStatements(wanted []trigger) (statements []string) {
+func (l *layout) guardStatements(wanted []trigger, records string) (statements []string) {
 	for _, t := range wanted {
 		if !slices.Contains(l.sql.Triggers, t.name) {
 			statements = append(statements, l.createTrigger(t))
@@ -119,7 +122,7 @@ func (l *layout) guardStatements(wanted []trigger) (statements []string) {
 	case len(statements) == 0:
 	case l.dialect.Dialect == barrier.PostgreSQL:
 		statements = slices.Insert(statements, 0, "CREATE OR REPLACE FUNCTION "+l.inSchema("lockstep_guard")+
-			"() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RAISE check_violation USING MESSAGE = TG_ARGV[0]; END $$")
+			"() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RAISE check_violation USING MESSAGE = TG_ARGV[0]; END $$", l.createClosedFunction(records))
 	case l.dialect.Dialect == barrier.SQLite:
 		statements = slices.Insert(statements, 0, createWriter)
 	}
@@ -136,8 +139,8 @@ func (l *layout) guardStatements(wanted []trigger) (statements []string) {
 }
 
 func (l *layout) checkGuard() {
-	if isGuarded := len(l.guardStatements(nil)) > 0; isGuarded && len(l.guardStatements(l.guard())) > 0 {
-		l.findings.add(Warning, "the guard of %q was made for other columns; run lockstep-participants table guard again", l.Table)
+	if isGuarded := len(l.guardStatements(nil, anyRecords)) > 0; isGuarded && len(l.guardStatements(l.guard(anyRecords), anyRecords)) > 0 {
+		l.findings.add(Warning, "the guard of %q was made for other columns or by an older release; run lockstep-participants table guard again", l.Table)
 	}
 }
 
@@ -148,7 +151,7 @@ func GuardStatements(ctx context.Context, c *Config, db *sql.DB, d sqldb.Dialect
 	case err != nil:
 		return nil, err
 	case remove && l.sql != nil:
-		return l.guardStatements(nil), nil
+		return l.guardStatements(nil, anyRecords), nil
 	case !l.isUsable:
 		return nil, l.findings.refusal()
 	}
@@ -161,5 +164,9 @@ func GuardStatements(ctx context.Context, c *Config, db *sql.DB, d sqldb.Dialect
 	} else if isInUse && last == nil {
 		return nil, errors.New("lockstep_listing shows no sidecar of this release for the table, and the guard would reject an older one's confirms; upgrade every sidecar first")
 	}
-	return l.guardStatements(l.guard()), nil
+	records, err := l.findRecords(ctx, db)
+	if err != nil {
+		return nil, err
+	}
+	return l.guardStatements(l.guard(records), records), nil
 }

@@ -29,6 +29,8 @@ type historyTable struct {
 	fields map[string]*field
 	// isRestricted means that some values do not fit, so each try checks its own.
 	isRestricted bool
+	// needsRow means that it has a foreign key to the account's row.
+	needsRow bool
 	// skipExisting ends the insert. It skips only the branch's own row.
 	skipExisting string
 }
@@ -70,6 +72,7 @@ func (l *layout) checkHistoryTable(h *historyTable) {
 	}
 	for _, key := range h.sql.ForeignKeys {
 		isToAccount := key.Parent == l.sql.SQL() && slices.Equal(key.Columns, []string{h.fields["account"].sql.Name})
+		h.needsRow = h.needsRow || isToAccount
 		l.historyNeedsRow = l.historyNeedsRow || isToAccount
 		if !isToAccount && slices.ContainsFunc(key.Columns, isWritten) {
 			l.refuseUnlessAllowed(key.Name, "the foreign key %q of the history table %q could reject a confirm; drop it", key.Name, name)
@@ -156,8 +159,30 @@ func (l *layout) admitHistory(ctx context.Context, tx *sql.Tx, k barrier.BranchK
 	return nil
 }
 
+// PostedNeedsRow implements projection.Rows.
+func (t *table) PostedNeedsRow() bool { return t.layout.Load().historyNeedsRow }
+
+// missingParents marks the accounts whose history rows a foreign key would reject, because their own rows wait or are deleted.
+func (l *layout) missingParents(ctx context.Context, tx *sql.Tx, branches []replicated.PostedBranch) (map[string]bool, error) {
+	if !l.historyNeedsRow {
+		return nil, nil
+	}
+	missing := map[string]bool{}
+	for _, b := range branches {
+		missing[b.Account] = true
+	}
+	rows, err := l.readRows(ctx, tx, slices.Sorted(maps.Keys(missing)))
+	if err != nil {
+		return nil, fmt.Errorf("look for the rows that history rows refer to: %w", err)
+	}
+	for id := range rows {
+		delete(missing, id)
+	}
+	return missing, nil
+}
+
 // appendHistory writes the columns that a plan has, also to a table that the file no longer lists.
-func (l *layout) appendHistory(ctx context.Context, tx *sql.Tx, b replicated.PostedBranch) error {
+func (l *layout) appendHistory(ctx context.Context, tx *sql.Tx, b replicated.PostedBranch, lacksRow bool) error {
 	if !bytes.Contains(b.Payload, []byte(`"append":`)) { // The SDK has encoded it, so there is no other spelling.
 		return nil
 	}
@@ -169,10 +194,13 @@ func (l *layout) appendHistory(ctx context.Context, tx *sql.Tx, b replicated.Pos
 		columns, values := historyRow(b.BranchKey, b.Account, p.Plan.Append[name])
 		row := " (" + joinEach(columns, ", ", l.quote) + ") VALUES (?" + strings.Repeat(", ?", len(columns)-1) + ")"
 		var statement string
-		if h := l.history[name]; h != nil {
-			statement = l.dialect.Q("INSERT INTO " + h.sql.SQL() + row + h.skipExisting)
-		} else {
+		switch h := l.history[name]; {
+		case h == nil:
 			statement = l.dialect.InsertNew("INTO " + joinEach(strings.SplitN(name, ".", 2), ".", l.quote) + row)
+		case h.needsRow && lacksRow: // The branch is passed again when the row is inserted.
+			continue
+		default:
+			statement = l.dialect.Q("INSERT INTO " + h.sql.SQL() + row + h.skipExisting)
 		}
 		if err := bulk.Exec(ctx, tx, statement, values...); err != nil {
 			return fmt.Errorf("append branch %s of %s to %s: %w", b.Branch, b.Gid, name, err)

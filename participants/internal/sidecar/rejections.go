@@ -16,6 +16,7 @@ import (
 	"github.com/lockstep-tx/lockstep/participants/internal/catalog"
 	"github.com/lockstep-tx/lockstep/participants/internal/sqlformat"
 	"github.com/lockstep-tx/lockstep/region/protocol"
+	"github.com/lockstep-tx/lockstep/region/sqlconn"
 	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
 
@@ -82,21 +83,26 @@ func (l *layout) checkErasures(ctx context.Context, db *sql.DB) error {
 
 // attempt runs a write. If the database rejects a value, it returns errRejected, and the transaction can continue.
 func (l *layout) attempt(ctx context.Context, tx *sql.Tx, statement string, args ...any) error {
-	savepoint := func(command string) (err error) {
+	savepoint := func(ctx context.Context, command string) (err error) {
 		if l.dialect.Dialect != barrier.MySQL { // MySQL undoes only the failed statement. SQLite may undo everything, and then has no savepoint.
 			_, err = tx.ExecContext(ctx, command+" lockstep_row")
 		}
 		return err
 	}
-	if err := savepoint("SAVEPOINT"); err != nil {
+	if l.dialect.Dialect == barrier.PostgreSQL { // A deferred constraint would fail the commit of the whole batch.
+		if _, err := tx.ExecContext(sqlconn.Queued(ctx), "SET CONSTRAINTS ALL IMMEDIATE"); err != nil {
+			return err
+		}
+	}
+	if err := savepoint(sqlconn.Queued(ctx), "SAVEPOINT"); err != nil {
 		return err
 	}
 	_, err := l.dialect.Change(ctx, tx, statement, args...)
 	switch {
 	case err == nil:
-		return savepoint("RELEASE")
+		return savepoint(sqlconn.Queued(ctx), "RELEASE")
 	case sqlformat.IsRejectedValue(err):
-		if ended := cmp.Or(savepoint("ROLLBACK TO"), savepoint("RELEASE")); ended != nil {
+		if ended := cmp.Or(savepoint(ctx, "ROLLBACK TO"), savepoint(ctx, "RELEASE")); ended != nil {
 			return errors.Join(err, ended)
 		}
 		return fmt.Errorf("%w: %w", errRejected, err)

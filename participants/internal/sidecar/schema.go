@@ -30,6 +30,8 @@ type layout struct {
 	parents  []parent
 	// hasUniqueKey means that an index keeps two rows from sharing an id.
 	hasUniqueKey bool
+	// mayRejectCounters means that a constraint which admitted does not describe could reject an update of counters.
+	mayRejectCounters bool
 	// joinsReads means that all columns have types which sqlconn.Joined can read.
 	joinsReads bool
 	selectRows string

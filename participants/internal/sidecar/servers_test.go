@@ -3,9 +3,12 @@
 package sidecar
 
 import (
+	"crypto/rand"
+	"strings"
 	"testing"
 
 	"github.com/lockstep-tx/lockstep/participants/internal/testdb"
+	"github.com/lockstep-tx/lockstep/participants/sqldb"
 	"github.com/lockstep-tx/lockstep/region/sqlconn"
 )
 
@@ -75,4 +78,28 @@ func TestEachServersOwnTypesArrive(t *testing.T) {
 
 func TestARowThatPredatesAConstraintIsFound(t *testing.T) {
 	newDatabase(t, databases["PostgreSQL"], cardTable, cardRows, "ALTER TABLE cards ADD CONSTRAINT late CHECK (note <> 'none') NOT VALID").refuses(cardFile, `NOT VALID constraint "late"`)
+}
+
+func TestWithoutItsListingARejectedOpeningIsNotTaken(t *testing.T) {
+	address, schema := databases["PostgreSQL"](t)
+	owner := newDatabase(t, func(*testing.T) (string, string) { return address, schema }, cardTable, "ALTER TABLE cards ADD CONSTRAINT small CHECK (balance < 100)")
+	text := cardFile + "allow_constraints: [small]\n"
+	_, err := owner.start(text, Options{})
+	must(t, err)
+	role, own := "limited_"+strings.ToLower(rand.Text()), owner.query("SELECT current_schema()")
+	owner.exec("DROP TABLE lockstep_waiting", "CREATE ROLE "+role, "GRANT USAGE ON SCHEMA "+own+", "+schema+" TO "+role,
+		"GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA "+own+", "+schema+" TO "+role, "GRANT USAGE ON ALL SEQUENCES IN SCHEMA "+schema+" TO "+role)
+	defer owner.exec("DROP OWNED BY "+role, "DROP ROLE "+role)
+	limited := owner
+	limited.db, _, err = sqldb.Open(t.Context(), address+"&role="+role)
+	must(t, err)
+	defer func() { must(t, limited.db.Close()) }()
+
+	r := startRegions(t, text, newDatabase(t, testdb.SQLite, cardTable, "INSERT INTO cards (id, balance) VALUES (1, 100), (2, 99)"), limited)
+	r.east().want("POST /adoption", "", 200, "")
+	contains(t, deliver(r.east(), r.west()), `"failed":{"1":`, "small")
+	r.commit("credit", "2", 1)
+	must(t, r.west().accounts.RetryRows(t.Context()))
+	r.west().want("GET /lockstep/check", "", 200, "differences")
+	contains(t, r.west().mend("2", `"do":"row"`).Body, `"dtm_result"`, "small")
 }

@@ -9,18 +9,22 @@ import (
 	"cmp"
 	"context"
 	"database/sql"
+	"errors"
 	"fmt"
 	"log/slog"
 	"maps"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/api/client"
+	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/branch"
 	"github.com/lockstep-tx/lockstep/participants/internal/firstn"
 	"github.com/lockstep-tx/lockstep/participants/replicated"
 	"github.com/lockstep-tx/lockstep/participants/sqldb"
+	"github.com/lockstep-tx/lockstep/region/delay"
 )
 
 // Coordinator is the part of client.Client that the sidecar uses.
@@ -153,6 +157,9 @@ func (c *Config) refreshInterval() time.Duration {
 
 // Run does the background work until ctx ends.
 func (s *Sidecar) Run(ctx context.Context) {
+	var retries sync.WaitGroup
+	defer retries.Wait()
+	retries.Go(func() { s.retryRows(ctx) })
 	expiry, homes := time.NewTicker(time.Minute), time.NewTicker(promiseLifetime)
 	defer expiry.Stop()
 	defer homes.Stop()
@@ -175,6 +182,19 @@ func (s *Sidecar) Run(ctx context.Context) {
 				s.Log.Warn("expired plans were not deleted; retrying in a minute", "err", err)
 			}
 		}
+	}
+}
+
+// retryRows writes the waiting rows until ctx ends. It rests longer after a long pass, which leaves the database to payments.
+func (s *Sidecar) retryRows(ctx context.Context) {
+	const shortestPause, restFactor = time.Second, 4
+	for pause := shortestPause; delay.Wait(ctx, pause); {
+		began := time.Now()
+		err := s.accounts.RetryRows(ctx)
+		if err != nil && ctx.Err() == nil && !errors.Is(err, barrier.ErrUntrusted) { // Status reports an untrusted database.
+			s.Log.Warn("waiting rows were not written; retrying", "err", err)
+		}
+		pause = max(shortestPause, restFactor*time.Since(began))
 	}
 }
 

@@ -21,21 +21,17 @@ type change = projection.Change[state]
 var errOtherFile = errors.New("this region's file does not list it; deploy the same file in every region")
 
 // Write implements projection.Table.
-func (t *table) Write(ctx context.Context, tx *sql.Tx, changes []change) error {
-	l := t.layout.Load()
-	return l.pastGuard(ctx, tx, func() (err error) {
+func (t *table) Write(ctx context.Context, tx *sql.Tx, changes []change) (map[string]error, error) {
+	l, rejected := t.layout.Load(), map[string]error{}
+	return rejected, l.pastGuard(ctx, tx, func() error {
 		for _, c := range changes {
-			switch unknown := l.unknownKeyOf(c.State); {
-			case l.isIDAccount(c.ID):
-			case unknown != "":
-				err = fmt.Errorf("column %q has a value, but %w", describeKey(unknown), errOtherFile)
-			case c.Before == nil:
-				c.Exact = c.Exact || l.historyNeedsRow
-				err = t.tolerate(c, l.insert(ctx, tx, c))
-			default:
-				err = t.update(ctx, tx, l, c)
+			err := t.writeRow(ctx, tx, l, c)
+			if isTolerated(c, err) {
+				err = l.explainRejection(ctx, tx, c, err)
 			}
-			if err != nil {
+			if isTolerated(c, err) {
+				rejected[c.ID] = err
+			} else if err != nil {
 				return fmt.Errorf("write account %q to %s: %w", c.ID, l.Table, err)
 			}
 		}
@@ -43,14 +39,20 @@ func (t *table) Write(ctx context.Context, tx *sql.Tx, changes []change) error {
 	})
 }
 
-// tolerate applies projection.Change.Exact.
-func (t *table) tolerate(c change, err error) error {
-	if c.Exact || !errors.Is(err, errRejected) {
-		return err
+func (t *table) writeRow(ctx context.Context, tx *sql.Tx, l *layout, c change) error {
+	switch unknown := l.unknownKeyOf(c.State); {
+	case l.isIDAccount(c.ID):
+		return nil
+	case unknown != "":
+		return fmt.Errorf("column %q has a value, but %w", describeKey(unknown), errOtherFile)
+	case c.Before == nil:
+		return l.insert(ctx, tx, c)
 	}
-	t.log.Warn("a row lacks a committed value, which its record keeps; remove the cause, and run lockstep drift run", "account", c.ID, "cause", err)
-	return nil
+	return t.update(ctx, tx, l, c)
 }
+
+// isTolerated applies projection.Change.Exact.
+func isTolerated(c change, err error) bool { return !c.Exact && errors.Is(err, errRejected) }
 
 // takesDefault reports whether a new row leaves the column to the database.
 func (f *field) takesDefault(s state) bool {
@@ -91,49 +93,71 @@ func (l *layout) insert(ctx context.Context, tx *sql.Tx, c change) error {
 	return run(ctx, tx, l.ownStatement("INSERT INTO "+l.sql.SQL()+" ("+quotedList(columns)+")"+overriding+" VALUES ("+placeholderList(columns)+")"), args...)
 }
 
-func (t *table) update(ctx context.Context, tx *sql.Tx, l *layout, c change) error {
+// update writes every column that the database takes, and returns the first rejection.
+func (t *table) update(ctx context.Context, tx *sql.Tx, l *layout, c change) (rejection error) {
 	shown := l.show(c.State)
-	var columns, replaced []*field
+	var differing, stamped []*field
 	for _, f := range l.fields {
-		differs := !f.matches(*c.Before, shown)
-		if !f.isOwned(shown) || f.isUnreadable(shown) || !differs && !f.sql.Stamped { // Naming a stamped column keeps its value.
+		switch {
+		case !f.isOwned(shown) || f.isUnreadable(shown):
+		case !f.matches(*c.Before, shown):
+			differing = append(differing, f)
+		case f.sql.Stamped: // Naming a stamped column keeps its value.
+			stamped = append(stamped, f)
+		}
+	}
+	if rejection = t.setColumns(ctx, tx, l, c, shown, differing, stamped); !isTolerated(c, rejection) {
+		return rejection
+	}
+	// Counters are written together, because a constraint may compare them.
+	groups := [][]*field{slices.DeleteFunc(slices.Clone(differing), isDescriptive)}
+	for _, f := range differing {
+		if isDescriptive(f) {
+			groups = append(groups, []*field{f})
+		}
+	}
+	for _, group := range groups {
+		if len(group) == len(differing) {
 			continue
 		}
-		if !f.isCounter() {
-			if rejection := l.requireStorable(ctx, tx, f, f.text(shown)); rejection != nil {
-				if err := t.tolerate(c, rejection); err != nil {
-					return err
-				}
-				continue
+		if err := t.setColumns(ctx, tx, l, c, shown, group, stamped); err != nil && !isTolerated(c, err) {
+			return err
+		}
+	}
+	return rejection
+}
+
+// setColumns writes all of some differing columns, or none.
+func (t *table) setColumns(ctx context.Context, tx *sql.Tx, l *layout, c change, shown state, differing, stamped []*field) error {
+	if len(differing) == 0 {
+		return nil
+	}
+	var replaced []*field
+	for _, f := range differing {
+		if isDescriptive(f) {
+			if err := l.requireStorable(ctx, tx, f, f.text(shown)); err != nil {
+				return err
 			}
 		}
-		columns = append(columns, f)
-		if isAdoption := !f.isAdopted(*c.Completed) && !f.hasDefault(*c.Before); differs && (c.Overwrites || isAdoption) {
+		if isAdoption := !f.isAdopted(*c.Completed) && !f.hasDefault(*c.Before); c.Overwrites || isAdoption {
 			replaced = append(replaced, f)
 		}
 	}
-	if err := t.keepReplaced(ctx, tx, l, c, replaced); err != nil {
+	if err := l.set(ctx, tx, c.ID, shown, slices.Concat(differing, stamped)); err != nil {
 		return err
 	}
-	err := l.set(ctx, tx, c.ID, shown, columns)
-	if err == nil || t.tolerate(c, err) != nil {
-		return err
-	}
-	return l.set(ctx, tx, c.ID, shown, slices.DeleteFunc(columns, isDescriptive))
+	return t.keepReplaced(ctx, tx, l, c, replaced)
 }
 
 func isDescriptive(f *field) bool { return !f.isCounter() }
 
 func (l *layout) set(ctx context.Context, tx *sql.Tx, id string, shown state, columns []*field) error {
-	if len(columns) == 0 {
-		return nil
-	}
 	var args []any
 	for _, f := range columns {
 		args = append(args, f.argumentOf(shown))
 	}
 	run := bulk.Exec
-	if !l.hasUniqueKey || slices.ContainsFunc(columns, isDescriptive) { // It also fails if a second row has got the id since the read.
+	if !l.hasUniqueKey || l.mayRejectCounters || slices.ContainsFunc(columns, isDescriptive) { // It also fails if a second row has got the id since the read.
 		run = l.attempt
 	}
 	statement := l.ownStatement("UPDATE " + l.sql.SQL() + " SET " + joinEach(columns, ", ", (*field).equals) + " WHERE " + l.key.equals())
@@ -143,8 +167,12 @@ func (l *layout) set(ctx context.Context, tx *sql.Tx, id string, shown state, co
 // posted is replicated.Table.Posted.
 func (t *table) posted(ctx context.Context, tx *sql.Tx, branches []replicated.PostedBranch) error {
 	l := t.layout.Load()
+	lacksRow, err := l.missingParents(ctx, tx, branches)
+	if err != nil {
+		return err
+	}
 	for _, b := range branches {
-		err := l.appendHistory(ctx, tx, b)
+		err := l.appendHistory(ctx, tx, b, lacksRow[b.Account])
 		if err == nil && b.Name == closeBranch {
 			err = t.eraseReplaced(ctx, tx, l, b.Account)
 		}

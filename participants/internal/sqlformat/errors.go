@@ -22,6 +22,7 @@ const (
 	mysqlNoSuchTable         = 1146
 	mysqlLockWaitTimeout     = 1205
 	mysqlReadOnlyServer      = 1290
+	mysqlDataTruncated       = 1265
 	mysqlNoDefault           = 1364
 	mysqlIncorrectValue      = 1366
 	mysqlReadOnlyTransaction = 1792
@@ -57,7 +58,7 @@ func IsRejectedValue(err error) bool {
 		return sqliteCode(err) == sqliteConstraint
 	}
 	const dataException, constraintViolation = "22", "23"
-	return strings.HasPrefix(state, dataException) || strings.HasPrefix(state, constraintViolation) || isMySQL(err, mysqlNoDefault, mysqlIncorrectValue, mysqlCheckViolated)
+	return strings.HasPrefix(state, dataException) || strings.HasPrefix(state, constraintViolation) || isMySQL(err, mysqlDataTruncated, mysqlNoDefault, mysqlIncorrectValue, mysqlCheckViolated)
 }
 
 // IsLockTimeout reports whether a statement gave up waiting for a lock.

@@ -29,12 +29,14 @@ class Client(Regions):
         labels: Mapping[str, str] | None = None,
         branch_headers: Mapping[str, str] | None = None,
         abort_after: float | None = None,
+        branch_timeout: float | None = None,
         timeout: float | None = None,
     ) -> Outcome:
         """Runs a transaction once for its key, and returns only if it has committed.
 
         Derive the key from your own data, so that a repeat after a crash has the same key. The key "{ann}order-7" runs in ann's home region.
         The coordinator aborts a transaction that is undecided after abort_after seconds, whereas timeout only ends this call.
+        It waits branch_timeout seconds (3 by default) for the answer to each try, confirm, cancel or message, and then repeats that.
 
         Raises RefusedError, another AbortedError, RequestRejectedError or OutcomeUnknownError.
         """
@@ -43,6 +45,8 @@ class Client(Regions):
             options["durability"] = f"DURABILITY_{durability.upper()}"
         if abort_after is not None:
             options["timeout_ms"] = math.ceil(1000 * positive("abort_after", abort_after))
+        if branch_timeout is not None:
+            options["request_timeout_ms"] = math.ceil(1000 * positive("branch_timeout", branch_timeout))
         body = {
             **key_fields(key),
             "branches": [branch_fields(branch, position) for position, branch in enumerate(branches, 1)],

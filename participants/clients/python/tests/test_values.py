@@ -2,7 +2,7 @@
 
 import json
 import unittest
-from datetime import date, datetime, timezone
+from datetime import UTC, date, datetime
 from decimal import Decimal
 from pathlib import Path
 from uuid import UUID
@@ -20,7 +20,7 @@ class ValuesTest(unittest.TestCase):
             Branch("https://stock.example/", "take", {}, id="ship", after=["1"], use_results=True),
         ]
         client.execute("{ann}order-7", branches, messages=[Message("mail", "lockstep://mail/send", {})], wait="settled",
-                       durability="global", labels={"order": "7"}, branch_headers={"X-Shop": "a"}, abort_after=1.5)
+                       durability="global", labels={"order": "7"}, branch_headers={"X-Shop": "a"}, abort_after=1.5, branch_timeout=6)
         client.execute("order-7", branches)
         self.assertEqual(json.loads(region.bodies[0]), json.loads(Path("testdata/request.json").read_text()))
         self.assertNotIn("hash_tag", region.bodies[1])
@@ -43,5 +43,5 @@ class ValuesTest(unittest.TestCase):
         account = Sidecar(Region(self, {"status": 200, "body": body}).url).read(7)
         assert account
         self.assertEqual([str(account.decimal(column)) for column in "ab"], ["12.30", "0.12345678901234567891"])
-        self.assertEqual(account.timestamp("c"), datetime(2026, 1, 2, 3, 0, 0, 500000, timezone.utc))
+        self.assertEqual(account.timestamp("c"), datetime(2026, 1, 2, 3, 0, 0, 500000, UTC))
         self.assertRaises(TypeError, account.decimal, "d")

@@ -21,6 +21,8 @@ export interface ExecuteOptions extends CallOptions {
   branchHeaders?: Record<string, string>;
   /** The coordinator aborts a transaction that is still undecided after this time. */
   abortAfterMs?: number;
+  /** The coordinator waits this long (3 s by default) for the answer to each try, confirm, cancel or message, and then repeats that. */
+  branchTimeoutMs?: number;
 }
 
 /** Runs transactions, with retries and failover to other regions. */
@@ -39,7 +41,7 @@ export class Client {
    * @throws RefusedError, another AbortedError, RequestRejectedError or OutcomeUnknownError
    */
   async execute(key: string, branches: readonly Branch[], options: ExecuteOptions = {}): Promise<Outcome> {
-    const { messages = [], wait = "decided", durability, labels = {}, branchHeaders = {}, abortAfterMs } = options;
+    const { messages = [], wait = "decided", durability, labels = {}, branchHeaders = {}, abortAfterMs, branchTimeoutMs } = options;
     const body = encode({
       ...keyFields(key),
       branches: branches.map(branchFields),
@@ -50,6 +52,7 @@ export class Client {
         headers: branchHeaders,
         durability: durability && `DURABILITY_${durability.toUpperCase()}`,
         timeout_ms: abortAfterMs === undefined ? undefined : Math.ceil(positive("abortAfterMs", abortAfterMs)),
+        request_timeout_ms: branchTimeoutMs === undefined ? undefined : Math.ceil(positive("branchTimeoutMs", branchTimeoutMs)),
       },
     });
     const outcome = await this.regions.call({ method: "POST", path: `${api}Execute`, body, writes: true }, decision, options);

@@ -15,7 +15,7 @@ test("a request is the same in both languages", async (t) => {
   ];
   await client.execute("{ann}order-7", branches, {
     messages: [{ id: "mail", url: "lockstep://mail/send", payload: {} }], wait: "settled",
-    durability: "global", labels: { order: "7" }, branchHeaders: { "X-Shop": "a" }, abortAfterMs: 1500,
+    durability: "global", labels: { order: "7" }, branchHeaders: { "X-Shop": "a" }, abortAfterMs: 1500, branchTimeoutMs: 6000,
   });
   await client.execute("order-7", branches);
   const [tagged, plain] = region.requests.map((request) => JSON.parse(request.body) as { hash_tag?: string });

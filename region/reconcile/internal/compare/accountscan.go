@@ -275,6 +275,9 @@ func (s *accountScan) record(ctx context.Context, all regionDigests, source *acc
 	}
 	faulty := false
 	if local := all[source.region][id]; local != nil {
+		if local.Waiting {
+			s.rep.NotePartial("accounts of %s in %s: the database rejects some rows, so only their records were compared; see lockstep region status", s.name, source.region)
+		}
 		faulty = local.EntriesDiffer || len(local.Damaged) > 0
 		local.Damaged = slices.DeleteFunc(local.Damaged, func(k messages.BranchKey) bool { return source.branches[[2]string{k.Gid, k.Branch}] })
 	}
@@ -323,6 +326,14 @@ func (r *Scanner) CompareChanged(ctx context.Context, rep *Report, name string, 
 		at = s.advance(ctx, at, changed.From)
 	}
 	return s.differing
+}
+
+// CompareAccounts compares some accounts of a participant in all regions. It closes no finding.
+func (r *Scanner) CompareAccounts(ctx context.Context, rep *Report, name string, ids []string) {
+	s := r.pagedScan(ctx, rep, name)
+	for page := range slices.Chunk(ids, messages.AccountsPerPage) {
+		s.comparePage(ctx, page, nil, false)
+	}
 }
 
 // pagedScan returns a scan of the regions in which a participant serves its accounts in pages.

@@ -29,6 +29,8 @@ type accountDigest struct {
 
 	CheckpointDiffers bool `json:"checkpoint_differs"`
 	Closed            bool `json:"closed"`
+	// Waiting means that the database has rejected the row, which the participant retries by itself.
+	Waiting bool `json:"waiting"`
 
 	// Differences has the wrong fields by the kind of damage. An older release names none.
 	Differences map[string][]rowdiff.Difference `json:"differences"`

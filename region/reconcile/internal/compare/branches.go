@@ -69,6 +69,10 @@ func (r *Scanner) CompareBranches(ctx context.Context, rep *Report, region strin
 
 // decisions compares one page of a region's decisions with its participants; seen has those that were, and the postingKey of each branch.
 func (r *Scanner) decisions(ctx context.Context, rep *Report, region string, parts map[string]string, list []messages.Finished, seen gidSet) {
+	damaged, err := r.passDamaged(ctx, rep, region, list)
+	if err != nil { // Those transactions then count as in flight.
+		rep.NotePartial("unapplied transactions in %s: %v", region, err)
+	}
 	by := map[string][]asked{}
 	for i := range list {
 		tx := &list[i]
@@ -86,7 +90,8 @@ func (r *Scanner) decisions(ctx context.Context, rep *Report, region string, par
 		for k := range tx.Branches {
 			b := &tx.Branches[k]
 			if p, rest := r.Table.SplitDatabase(b.URL, b.Account, b.Payload, tx.Slot); p != nil && parts[p.Name] != "" {
-				if seen.add(postingKey(p.Name, tx.Gid, b.ID)); !pending {
+				isDamaged := len(damaged) > 0 && damaged[r.accountOf(tx, b)]
+				if seen.add(postingKey(p.Name, tx.Gid, b.ID)); !pending && !isDamaged {
 					by[p.Name] = append(by[p.Name], asked{tx, b, rest})
 				}
 			}

@@ -263,6 +263,9 @@ func (r *Scanner) CompareOutboxes(ctx context.Context, rep *Report, from, to int
 			rep.Skip("outbox of %s: %v", region, err)
 			continue
 		}
+		if a.Unread != "" {
+			rep.NotePartial("the Kafka topic of %s: %s", region, a.Unread)
+		}
 		rep.Published += a.Checked
 		for _, u := range a.Unsent {
 			f := findings.Finding{Class: findings.Unpublished, Region: region, Slot: u.Slot,

@@ -36,7 +36,7 @@ type Report struct {
 	Skipped []string `json:"skipped,omitempty"`
 	// Unread says whose books cannot be read at all, and why: no look judges them.
 	Unread []string `json:"unread,omitempty"`
-	// Partial names the participants that were excluded, or compared only in part.
+	// Partial names the participants and topics that were excluded, or compared only in part.
 	Partial []string `json:"partial,omitempty"`
 	// LeftOut are regions that were not asked, as the operator said; PassedOver says which times nobody looks at any more, and why.
 	LeftOut    []string `json:"left_out,omitempty"`

@@ -123,3 +123,15 @@ func TestAMirroredBlockDoesNotMakeARefusedHomeTheSource(t *testing.T) {
 		t.Errorf("the source of repairs is %s", source)
 	}
 }
+
+func TestTheCopyOfADamagedAccountIsNoSecondOpinion(t *testing.T) {
+	damaged, other := new(audit), new(audit)
+	damaged.Blocks = append(damaged.Blocks, struct{ Account, Gid, Cause string }{"ann", "", history.DamagedAtRejoin})
+	other.Blocks = append(other.Blocks, struct{ Account, Gid, Cause string }{"ann", "", history.HomeWasBlocked})
+	for west, want := range map[*audit]bool{damaged: true, other: false, {}: false} {
+		s := stateScan{audits: map[string]*audit{"east": damaged, "west": west}}
+		if got := s.isDamagedEverywhere("ann"); got != want {
+			t.Errorf("with %+v in west: got %v", west.Blocks, got)
+		}
+	}
+}

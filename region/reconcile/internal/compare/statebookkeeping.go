@@ -78,6 +78,20 @@ func (s *stateScan) refused(region, id string) bool {
 	return false
 }
 
+// isDamagedEverywhere holds after a damaged account was copied. That its copies are equal then proves nothing.
+func (s *stateScan) isDamagedEverywhere(id string) bool {
+	for _, audit := range s.audits {
+		isDamaged := false
+		for _, block := range audit.Blocks {
+			isDamaged = isDamaged || block.Account == id && history.IsDamageBlock(block.Cause)
+		}
+		if !isDamaged {
+			return false
+		}
+	}
+	return true
+}
+
 func (s *stateScan) blocks(ctx context.Context, region string) error {
 	var blocked []string
 	for _, block := range s.audits[region].Blocks {
@@ -86,13 +100,21 @@ func (s *stateScan) blocks(ctx context.Context, region string) error {
 	digests := s.newAccountScan(&Report{}, s.name).read(ctx, blocked, false, nil) // A region that does not answer leaves the finding without a repair.
 	for _, block := range s.audits[region].Blocks {
 		id := block.Account
-		repaired := block.Gid == "" && !s.reported[[2]string{"", id}]
+		repaired := block.Gid == "" && !s.reported[[2]string{"", id}] && !s.isDamagedEverywhere(id)
 		for _, peer := range s.Regions {
 			if local, other := s.account(region, id), s.account(peer, id); local != nil && other != nil {
 				repaired = repaired && !other.Unsound && other.Problem == "" && other.Definition == local.Definition && other.Balance == local.Balance
 			} else if s.Participants(peer)[s.name] != "" {
 				local, other := digests[region][id], digests[peer][id]
-				repaired = repaired && local.trusted() && other.trusted() && local.Settled == other.Settled && other.Want == ""
+				isEqual := local.trusted() && other.trusted() && local.Settled == other.Settled && other.Want == ""
+				wasOnlyARow := digests[region] != nil && digests[peer] != nil && local == nil && other == nil
+				switch {
+				case history.IsDamageBlock(block.Cause): // It may lack a closing, which need not change the state.
+					isEqual = isEqual && local.Posted == other.Posted || wasOnlyARow
+				case block.Cause == history.HomeWasBlocked:
+					isEqual = isEqual || wasOnlyARow
+				}
+				repaired = repaired && isEqual
 			}
 		}
 		f := s.report(region, id, "account %s is blocked in %s until its other findings are repaired: %s", id, region, block.Cause)

@@ -138,6 +138,8 @@ type Unsent struct {
 type OutboxAnswer struct {
 	Checked int      `json:"checked"`
 	Unsent  []Unsent `json:"unsent"`
+	// Unread says why an optional topic could not be read. Nothing was checked then.
+	Unread string `json:"unread,omitempty"`
 }
 
 // ChainEnd is the number of an own event that another region has.

@@ -134,6 +134,33 @@ func TestTheSurvivorsCompareAChangeThatAnInterruptedScanHadNoticed(t *testing.T)
 	}
 }
 
+func TestTheScanAfterARecoveryComparesAChangeThatTheSurvivorsHadNoticed(t *testing.T) {
+	p := drifttest.NewPair(t, 0, 0)
+	posted := time.Now().Add(-time.Minute)
+	sums := map[int64]int64{posted.Unix(): 7}
+	template, _, _ := newWatch(p, 10*time.Second)
+	withLedger(template, summing(t, sums))
+	memory := &Memory{}
+	start := func(name, interrupted string) *Scheduler {
+		time.Sleep(2 * time.Millisecond) // Baselines are ordered by the millisecond.
+		w := &Scheduler{Scanner: template.Scanner, Arbiter: template.Arbiter, Share: 1, Window: time.Minute, From: template.From, Interval: time.Millisecond,
+			Memory: memory, Survivors: name == "survivors", Name: name, Interrupted: interrupted}
+		if err := w.load(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		w.next(t.Context())
+		return w
+	}
+	start("server", "survivors")
+	survivors := start("survivors", "server")
+	clear(sums)
+	survivors.recheck(t.Context())
+
+	if w := start("server", "survivors"); !w.isDue(posted) {
+		t.Errorf("the posting of %d is not due: %+v", posted.UnixMilli(), w.at.Again)
+	}
+}
+
 func TestAnAlteredPostingOfASlowTransactionIsComparedAgain(t *testing.T) {
 	p := drifttest.NewPair(t, 0, 0)
 	begun := time.Now().Add(-50 * time.Second)

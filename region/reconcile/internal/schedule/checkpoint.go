@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"path"
+	"slices"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/region/arbiter"
@@ -133,14 +134,19 @@ func (w *Scheduler) load(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if w.Survivors { // The stored ones may be those of an earlier failover.
+	var inherited []messages.Span
+	if w.Survivors || w.Interrupted != "" {
 		interrupted, err := LoadNamedCheckpoint(ctx, w.Arbiter, w.Interrupted)
 		if err != nil {
 			return err
 		}
-		latest := withNewerBaseline(&at, &interrupted)
-		at = Checkpoint{Baseline: latest.Baseline, Changed: latest.Changed, rev: at.rev}
-		clear(h.by)
+		switch latest := withNewerBaseline(&at, &interrupted); {
+		case w.Survivors: // The stored ones may be those of an earlier failover.
+			at, inherited = Checkpoint{Baseline: latest.Baseline, rev: at.rev}, latest.Changed
+			clear(h.by)
+		case latest == &interrupted:
+			inherited = latest.Changed
+		}
 	}
 	if at.isInFuture(time.Now()) {
 		at = at.restarted(w.From, time.Now())
@@ -155,10 +161,9 @@ func (w *Scheduler) load(ctx context.Context) error {
 		h.by = maps.Clone(m.heads)
 	}
 	w.at, w.heads = at, h
-	if w.Survivors {
-		for _, span := range w.withinVerified(at.Changed) {
-			w.at.due(Due{Span: span, Next: 1})
-		}
+	w.at.Changed = slices.Concat(at.Changed, inherited)
+	for _, span := range w.withinVerified(inherited) {
+		w.at.due(Due{Span: span, Next: 1})
 	}
 	return nil
 }

@@ -79,7 +79,10 @@ func (s *Served) outbox(ctx context.Context, from, to int64) (out messages.Outbo
 	}
 	since := from - early.Milliseconds()
 	for _, back := range []time.Duration{usual, early} {
-		if err := s.Topic.Lacking(ctx, time.UnixMilli(from).Add(-back), want); err != nil {
+		switch err := s.Topic.Lacking(ctx, time.UnixMilli(from).Add(-back), want); {
+		case err != nil && s.TopicIsOptional && ctx.Err() == nil:
+			return messages.OutboxAnswer{Unread: err.Error()}, nil
+		case err != nil:
 			return out, err
 		}
 		maps.DeleteFunc(want, func(_ int, seqs map[uint64]bool) bool { return len(seqs) == 0 })

@@ -40,6 +40,8 @@ type Served struct {
 	AwaitsScans func() bool
 	// Topic is the region's own; nil: its outbox cannot be compared with it.
 	Topic Topic
+	// TopicIsOptional means that replication does not depend on the topic. A scan is then complete although the topic cannot be read.
+	TopicIsOptional bool
 	// Audited is called after a repair; nil for nobody.
 	Audited func(ctx context.Context, act string, err error, args ...any)
 }

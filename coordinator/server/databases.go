@@ -1,0 +1,49 @@
+package server
+
+import (
+	"context"
+	"slices"
+
+	"github.com/lockstep-tx/lockstep/coordinator/internal/participantstore"
+	"github.com/lockstep-tx/lockstep/region/registry"
+)
+
+// ownDatabases implements place.Databases from the witness and the watcher's probes. Both are built after the place.
+type ownDatabases struct{ s *Server }
+
+func (o ownDatabases) isDown(database string) bool {
+	down := o.s.regions.downDatabases.Load()
+	return down != nil && slices.Contains(*down, database)
+}
+
+func (o ownDatabases) isAside(database string) bool {
+	return o.s.databases.Replicas().IsAside(participantstore.Site{Region: o.s.cfg.Region, Database: database})
+}
+
+func (o ownDatabases) IsUnusable(database string) bool {
+	return o.isDown(database) || o.isAside(database)
+}
+
+func (o ownDatabases) MaySkip(ctx context.Context, database *registry.Participant) (bool, error) {
+	return o.s.databases.MaySkip(ctx, database, o.isDown(database.Name))
+}
+
+func (o ownDatabases) Checkpointed(ctx context.Context, database string, deliver func(aside []string) error) error {
+	return o.s.databases.Checkpointed(ctx, database, deliver)
+}
+
+// skipsEffects is applier.Config.Skips. Only a database that is set aside gets its postings in another way.
+func (o ownDatabases) skipsEffects(ctx context.Context, database *registry.Participant) (bool, error) {
+	return o.s.databases.MaySkip(ctx, database, false)
+}
+
+// isSpared is survival.Part.Spared. A region that has slots is judged by all of its databases, so that a better one replaces it.
+func (o ownDatabases) isSpared(name string) bool {
+	s := o.s
+	table, owners := s.regions.place.Registry().Table(), s.regions.place.Owners()
+	if table == nil || owners == nil || table.Named(name) == nil || countSlots(s.cfg.Region, s.homeOf) > 0 {
+		return false
+	}
+	replicas := s.databases.Replicas()
+	return replicas.IsIncomplete(participantstore.Site{Region: s.cfg.Region, Database: name}) || replicas.MaySkip(s.cfg.Region, table.Named(name), o.isDown(name))
+}
