@@ -37,7 +37,12 @@ func companion() Participant {
 		Receive: Branch{"/receive/try", "/receive/confirm", "/receive/cancel"},
 		Payload: `{"account":"{account}","amount":{amount}}`, Open: `{"id":"{account}","row":{"free":{amount}}}`,
 		Replicated: &AccountTable{Table: "wallets", ID: "id", Available: "free", Held: "held"},
-		Files: map[string]string{"wallet.yaml": `
+		Files:      map[string]string{"wallet.yaml": WalletFile},
+	}
+}
+
+// WalletFile configures the suite's own sidecars.
+const WalletFile = `
 table: wallets
 id: id
 account_field: account
@@ -45,6 +50,4 @@ columns: {free: {min: 0}, held: {min: 0}}
 branches:
   pay: {try: {free: -payload.amount, held: payload.amount}, confirm: {held: -payload.amount}}
   receive: {confirm: {free: payload.amount}}
-`},
-	}
-}
+`

@@ -17,12 +17,13 @@ import (
 // This file measures the outages of package schedules under lockstep serve --survive region.
 
 type surviveCmd struct {
-	Rows      []string      `help:"Measure only these of ${enum}." enum:"${rows}" placeholder:"ROW"`
-	Rate      int           `help:"Requests offered per second, over all routes. It should leave a third of the CPU idle." default:"30"`
-	RoundTrip time.Duration `help:"Round trip between any two of the three sites." default:"80ms"`
-	LongRows  time.Duration `help:"Duration of the flapping link, the overload and the busy machine." default:"10m"`
-	HangAfter time.Duration `help:"Fail a row if a single step takes longer than this." default:"5m"`
-	Verbose   bool          `help:"Print each step."`
+	Rows       []string      `help:"Measure only these of ${enum}." enum:"${rows}" placeholder:"ROW"`
+	Rate       int           `help:"Requests offered per second, over all routes. It should leave a third of the CPU idle." default:"30"`
+	RoundTrip  time.Duration `help:"Round trip between any two of the three sites." default:"80ms"`
+	ClientWait time.Duration `help:"How long the clients ask the service to wait for a decision, in whole seconds. They give up one second later." default:"2s"`
+	LongRows   time.Duration `help:"Duration of the flapping link, the overload and the busy machine." default:"10m"`
+	HangAfter  time.Duration `help:"Fail a row if a single step takes longer than this." default:"5m"`
+	Verbose    bool          `help:"Print each step."`
 }
 
 // survivalRow has a row's targets. A duration of 0 means that there is none.
@@ -33,6 +34,8 @@ type survivalRow struct {
 	seconds int
 	// resumption, rejoin and move are the targets of those schedules.Measures.
 	resumption, rejoin, move time.Duration
+	// isSwapped exchanges the two regions.
+	isSwapped bool
 	// isLong rows last for --long-rows. In an isPlanned row no request may fail.
 	isLong, isPlanned bool
 }
@@ -48,7 +51,7 @@ const (
 	leastIdle         = 1.0 / 3
 )
 
-// survivalRows are named after their outages. The suffix -back swaps the regions.
+// survivalRows are named after their outages.
 // A timeline lasts somewhat longer than its target, and is extended if service has not resumed by then.
 var survivalRows = []survivalRow{
 	{name: "kill", resumption: regionLossTarget},
@@ -58,7 +61,7 @@ var survivalRows = []survivalRow{
 	{name: "hung-database", seconds: 25, resumption: partialLossTarget},
 	{name: "link", resumption: partialLossTarget},
 	{name: "one-way-link", resumption: partialLossTarget},
-	{name: "one-way-link-back", resumption: partialLossTarget},
+	{name: "one-way-link-back", outage: "one-way-link", isSwapped: true, resumption: partialLossTarget},
 	{name: "slow-database", seconds: 45, resumption: grayTarget},
 	{name: "intermittent-database", seconds: 60, resumption: grayTarget}, // Two cycles show whether the slots return too early.
 	{name: "lossy", seconds: 45, resumption: grayTarget},
@@ -95,15 +98,15 @@ func survivalRowNames() string {
 
 // Run gives each row a new deployment, and continues after a row that fails.
 func (c *surviveCmd) Run(ctx context.Context, shared *common) (failures error) {
-	if c.Rate < 1 || c.RoundTrip < 0 || c.LongRows < time.Second || c.HangAfter <= 0 {
-		return errors.New("--rate and --hang-after must be positive, --round-trip must not be negative, and --long-rows must be at least 1s")
+	if c.Rate < 1 || c.RoundTrip < 0 || min(c.LongRows, c.ClientWait) < time.Second || c.HangAfter <= 0 {
+		return errors.New("--rate and --hang-after must be positive, --round-trip must not be negative, and --long-rows and --client-wait must be at least 1s")
 	}
 	if err := (&proc.Production{Devctl: shared.Devctl, KafkaLibs: proc.KafkaLibs()}).Check(); err != nil {
 		return err
 	}
 	fmt.Printf("%s with a member at each of three sites; %s\n", proc.LinkedTopology, strings.Join(proc.SurviveFlags, " "))
-	fmt.Printf("round trip %v; %d requests offered a second (times %d in the overload), at most %d in flight; long rows last %v\n",
-		c.RoundTrip, c.Rate, schedules.OverloadFactor, schedules.InFlightSeconds*c.Rate, c.LongRows)
+	fmt.Printf("round trip %v; %d requests offered a second (times %d in the overload), at most %d in flight; clients wait %v; long rows last %v\n",
+		c.RoundTrip, c.Rate, schedules.OverloadFactor, schedules.InFlightSeconds*c.Rate, c.ClientWait, c.LongRows)
 	for _, row := range survivalRows {
 		if ctx.Err() != nil || len(c.Rows) > 0 && !slices.Contains(c.Rows, row.name) {
 			continue
@@ -119,12 +122,13 @@ func (c *surviveCmd) Run(ctx context.Context, shared *common) (failures error) {
 
 func (c *surviveCmd) schedule(row survivalRow) schedules.Schedule {
 	region, peer := "east", "west"
-	outage, isSwapped := strings.CutSuffix(cmp.Or(row.outage, row.name), "-back")
-	if isSwapped {
+	outage := cmp.Or(row.outage, row.name)
+	if row.isSwapped {
 		region, peer = peer, region
 	}
 	s := schedules.OneOutage(1, outage, region, peer)
 	s.Rate, s.RoundTripMillis = c.Rate, int(c.RoundTrip.Milliseconds())
+	s.ClientWaitSeconds = int(c.ClientWait.Seconds())
 	s.Scenarios[0].Seconds = row.seconds
 	if row.isLong {
 		s.Scenarios[0].Seconds = int(c.LongRows.Seconds())

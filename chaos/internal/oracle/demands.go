@@ -11,10 +11,6 @@ type Exception string
 const (
 	// MidTakeover means that a region has failed while it may have been taking another's slots. It must then return.
 	MidTakeover Exception = "a survivor has failed during its takeover"
-	// DeadUnusedPart means that a region that may be out has a Harmless fault. Its promotion waits for all of its participants.
-	DeadUnusedPart Exception = "an unused participant delays a promotion"
-	// UnconfirmedDatabase means that a region went down before it could confirm another's restarted database. It must then return.
-	UnconfirmedDatabase Exception = "a restarted database awaits a silent region"
 )
 
 // Demand is a period in which requests must be served.
@@ -50,7 +46,7 @@ func (s Schedule) Demands(end time.Duration) (demands []Demand) {
 	for i, from := range changes[:len(changes)-1] {
 		until, faults := changes[i+1], s.active(from)
 		t.begin(from, faults)
-		d := Demand{From: s.settledAt(from), Until: until, Exception: t.exception(from, faults)}
+		d := Demand{From: s.settledAt(from), Until: until, Exception: t.exception(faults)}
 		if d.From < d.Until && t.couldServe(from, faults) {
 			demands = append(demands, d)
 		}
@@ -92,16 +88,10 @@ func (s Schedule) settledAt(at time.Duration) time.Duration {
 	return at + bound + s.Slack
 }
 
-func (t timeline) exception(at time.Duration, faults []Fault) Exception {
+func (t timeline) exception(faults []Fault) Exception {
 	for _, f := range faults {
 		if f.mayPutOut(f.Region) && t.mayBeTakingOver(f.Region, f.From) {
 			return MidTakeover
-		}
-		if h := t.regions[f.Region]; f.Kind == Harmless && h != nil && h.mayBeOut {
-			return DeadUnusedPart
-		}
-		if f.Kind == Down && t.leavesUnconfirmed(f, at) {
-			return UnconfirmedDatabase
 		}
 	}
 	return ""
@@ -116,14 +106,6 @@ func (s Schedule) mayBeTakingOver(region string, at time.Duration) bool {
 		return change < at && at < s.settledAt(change) && slices.ContainsFunc(s.active(change), hitsAnother)
 	}
 	return slices.ContainsFunc(s.Faults, func(f Fault) bool { return isRecent(f.From) || isRecent(f.Until) })
-}
-
-// leavesUnconfirmed reports whether another region's database has restarted during an outage, or just before it.
-func (s Schedule) leavesUnconfirmed(outage Fault, at time.Duration) bool {
-	return slices.ContainsFunc(s.Faults, func(f Fault) bool {
-		hasRestarted := f.RestartsDatabase && f.Region != outage.Region && f.Until <= at
-		return hasRestarted && outage.From < f.Until+secondFaultBound+s.Slack
-	})
 }
 
 func (t timeline) begin(at time.Duration, faults []Fault) {
@@ -162,8 +144,8 @@ func (t timeline) couldServe(at time.Duration, faults []Fault) bool {
 // pass lets the regions rejoin that have had no fault for long enough, while nothing else was disturbed.
 func (t timeline) pass(from, until time.Duration, faults []Fault) {
 	isDisturbed := slices.ContainsFunc(faults, func(f Fault) bool { return f.Kind != Harmless })
-	for name, h := range t.regions {
-		if isDisturbed || slices.ContainsFunc(faults, func(f Fault) bool { return f.Region == name }) {
+	for _, h := range t.regions {
+		if isDisturbed {
 			h.calm = 0
 		} else if h.calm += until - from; h.calm >= t.Rejoin {
 			*h = history{}

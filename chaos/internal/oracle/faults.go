@@ -49,8 +49,6 @@ type Fault struct {
 	Until      time.Duration
 	// Share is the part of the affected calls that are late or fail. 0 means all of them.
 	Share float64
-	// RestartsDatabase means that the region's database server starts again when the fault ends.
-	RestartsDatabase bool
 }
 
 func (f Fault) isActive(at time.Duration) bool { return f.From <= at && at < f.Until }

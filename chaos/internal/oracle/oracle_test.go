@@ -49,9 +49,8 @@ func TestDemands(t *testing.T) {
 		"the survivor fails during the rejoin": {[]Fault{fault(Down, "east", 10, 100), fault(Down, "west", 103, 1000)},
 			[]Demand{demand(16, 100), demand(123, 1000)}},
 		"an operator fails a dead region over": {[]Fault{fault(Down, "east", 10, 1000), fault(Moved, "east", 11, 1000)}, []Demand{demand(31, 1000)}},
-		"the survivor dies before it confirms a database": {
-			[]Fault{{Kind: Down, Region: "east", From: 10 * s, Until: 100 * s, RestartsDatabase: true}, fault(Down, "west", 103, 1000)},
-			[]Demand{demand(16, 100), {From: 123 * s, Until: 1000 * s, Exception: UnconfirmedDatabase}}},
+		"an unused part excuses nothing": {[]Fault{fault(Harmless, "east", 10, 1000), fault(LostDisks, "east", 10, 100), fault(Down, "west", 200, 1000)},
+			[]Demand{demand(16, 100), demand(120, 200), demand(206, 1000)}},
 		"the survivor fails at once": {[]Fault{fault(Down, "east", 10, 100), fault(Down, "west", 14, 1000)},
 			[]Demand{{From: 120 * s, Until: 1000 * s, Exception: MidTakeover}}},
 	} {

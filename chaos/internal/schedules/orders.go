@@ -1,6 +1,7 @@
 package schedules
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -22,7 +23,19 @@ const (
 	// clients is the number of concurrent requests.
 	clients     = 16
 	answerLimit = 3 * time.Second
+	// defaultClientWait, in seconds, leaves the service one second of answerLimit to answer that a request is pending.
+	defaultClientWait = 2
 )
+
+// patience is how long a client waits for the answer to one attempt.
+func (s Schedule) patience() time.Duration {
+	return time.Duration(cmp.Or(s.ClientWaitSeconds, defaultClientWait)+1) * time.Second
+}
+
+// waitPreference is the value of the clients' Prefer header.
+func (s Schedule) waitPreference() string {
+	return fmt.Sprint("wait=", cmp.Or(s.ClientWaitSeconds, defaultClientWait))
+}
 
 // sender makes one attempt in one region. It returns an outcome or an error.
 type sender func(p *player, ctx context.Context, o *order, region int) (history.Value, error)
@@ -88,7 +101,7 @@ func (p *player) newOrders() []*order {
 
 // attempt sends an order once and records the answer.
 func (p *player) attempt(ctx context.Context, stage string, o *order, region int, send sender) (history.Value, error) {
-	ctx, cancel := context.WithTimeout(ctx, answerLimit)
+	ctx, cancel := context.WithTimeout(ctx, p.patience())
 	defer cancel()
 	answer := check.Answer{Stage: stage, Region: p.d.All()[region].Name, Sent: time.Now()}
 	answer.FromHome, answer.ToHome = p.homes(o)

@@ -125,7 +125,7 @@ func (p *player) depositOrder(ctx context.Context, o *order, region int) (histor
 }
 
 func (p *player) postToShop(ctx context.Context, o *order, url string, body any) (history.Value, error) {
-	response, err := p.http.Call(ctx, url, http.Header{"Idempotency-Key": {o.number()}, "Prefer": {"wait=2"}}, body)
+	response, err := p.http.Call(ctx, url, http.Header{"Idempotency-Key": {o.number()}, "Prefer": {p.waitPreference()}}, body)
 	if o.hasReversal && err == nil && response.Status == http.StatusConflict && strings.Contains(string(response.Body), "/problems/reversed") {
 		return history.Committed, nil // The reversal's own effects return the money.
 	}

@@ -92,6 +92,9 @@ func (p *player) payByCard(ctx context.Context, o *order, region int, field, val
 	now := strconv.FormatInt(time.Now().Unix(), 10)
 	signature := ed25519.Sign(signingKey, []byte(strings.Join([]string{o.to, now, http.MethodPost, path, string(body)}, "\n")))
 	header := http.Header{"Lockstep-Merchant": {o.to}, "Lockstep-Timestamp": {now}, "Lockstep-Signature": {base64.StdEncoding.EncodeToString(signature)}}
+	if p.ClientWaitSeconds > 0 {
+		header.Set("Prefer", p.waitPreference())
+	}
 	return checkout.Outcome(p.http.Call(ctx, fmt.Sprint("http://", address, path), header, json.RawMessage(body)))
 }
 

@@ -98,6 +98,8 @@ type Schedule struct {
 	Rate int `json:"rate,omitempty"`
 	// RoundTripMillis delays the traffic between any two sites.
 	RoundTripMillis int `json:"round_trip_ms,omitempty"`
+	// ClientWaitSeconds is how long the clients ask the payment service to wait for a decision. It defaults to defaultClientWait.
+	ClientWaitSeconds int `json:"client_wait_s,omitempty"`
 	// Brief leaves the handover, the payment service and most requests out of a schedule on Setup.Wallets.
 	Brief bool `json:"-"`
 }

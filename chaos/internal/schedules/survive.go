@@ -27,12 +27,16 @@ type unattended struct {
 // survive plays a scenario. stopClients ends the running load.
 func (p *player) survive(ctx context.Context, f Fault, stopClients func()) error {
 	u := &unattended{player: p, Fault: f, stopClients: stopClients}
-	starvation := watchStarvation(ctx)
+	starvation, stopSampling := watchStarvation(ctx), watchCPU(ctx, p.service.now)
 	defer func() {
 		u.stopClients()
 		p.outcome.Measures.Load = p.meter.take()
+		cpu, err := stopSampling()
+		if err != nil {
+			p.effect("no late request is excused by the machine's load: %v", err)
+		}
 		if why := starvation(); p.Rate == 0 { // The benchmark reports a missed target instead.
-			p.judgeService(why)
+			p.judgeService(why, cpu)
 		}
 	}()
 	for _, step := range []func(context.Context) error{u.warmUp, u.playOutage, p.everyRoutePays, p.countSteps} {

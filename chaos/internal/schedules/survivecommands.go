@@ -42,6 +42,25 @@ func failoverCommand(e Event, timeline []Event) []string {
 	return append(args, "--although-it-answers")
 }
 
+// prepareFailovers gives each region that an operator will fail over its slots back, because the command refuses a region without slots.
+// After a relapse in an earlier scenario, they would stay away for ten minutes.
+func (u *unattended) prepareFailovers(ctx context.Context, timeline []Event) error {
+	s, err := u.readArbiter(ctx)
+	if err != nil {
+		return err
+	}
+	for _, e := range timeline {
+		if e.Kind != failoverEvent || s.Active[e.Region] > 0 {
+			continue
+		}
+		if err := u.order(ctx, "return", e.Region); err != nil {
+			return err
+		}
+		u.effect("an operator returned the slots of %s first", e.Region)
+	}
+	return nil
+}
+
 // order runs a subcommand of lockstep region that must succeed.
 func (p *player) order(ctx context.Context, args ...string) error {
 	if err := p.command(ctx, append([]string{"region"}, args...)...); err != nil {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
 	"runtime"
 	"slices"
@@ -50,6 +51,10 @@ func (u *unattended) planEvent(ctx context.Context, e Event, isAlone bool) (outa
 	case unusedOutage:
 		node := u.unused[e.Region]
 		return outage{fail: func() error { node.Kill(); return nil }, heal: func() error { return node.Start(ctx) }}, nil
+	case kafkaOutage:
+		return outage{fail: func() error { killBrokers(region); return nil }, heal: onEach(brokersOf(region), func(n *proc.Node) error { return n.Start(ctx) })}, nil
+	case hungKafkaOutage:
+		return pauseOf(brokersOf(region)...), nil
 	case busyOutage:
 		return u.busyMachine(ctx), nil
 	case failoverEvent, drainOutage, returnEvent, automationOffEvent, drainingStopEvent:
@@ -136,17 +141,23 @@ func (u *unattended) planRollback(ctx context.Context, region *proc.Region) (out
 	}}, nil
 }
 
-// startUnusedParticipant registers a wallet in every region. No request uses it.
+// startUnusedParticipant registers a sidecar in every region. No request uses it.
 func (p *player) startUnusedParticipant(ctx context.Context) error {
 	addrs, err := local.FreeAddrs(p.Regions)
 	if err != nil {
+		return err
+	}
+	file := filepath.Join(p.Dir, "unused.yaml")
+	if err := os.WriteFile(file, []byte(proc.WalletFile), 0o600); err != nil {
 		return err
 	}
 	var endpoints []string
 	p.unused = map[string]*proc.Node{}
 	for i, region := range p.d.All() {
 		name := "unused-" + region.Name
-		node := p.d.Node(name, local.Participants("wallet", "sqlite:"+filepath.Join(p.Dir, name+".db"), addrs[i]))
+		command := local.Participants("sidecar", "sqlite:"+filepath.Join(p.Dir, name+".db"), addrs[i])
+		command.Args = append(command.Args, "--config", file, "--create-tables")
+		node := p.d.Node(name, command)
 		p.unused[region.Name] = node
 		p.closers = append(p.closers, node.Close)
 		if err := node.Start(ctx); err != nil {

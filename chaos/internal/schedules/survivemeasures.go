@@ -3,7 +3,6 @@ package schedules
 import (
 	"context"
 	"fmt"
-	"os"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/chaos/internal/bench"
@@ -37,14 +36,14 @@ const (
 
 func (u *unattended) measureBaseline(ctx context.Context) error {
 	from := u.service.now()
-	idleBefore, totalBefore, err := cpuTicks()
+	idleBefore, totalBefore, err := cpuTimes()
 	if err != nil {
 		return err
 	}
 	if err := bench.Sleep(ctx, baselineFor); err != nil {
 		return err
 	}
-	idle, total, err := cpuTicks()
+	idle, total, err := cpuTimes()
 	_, requests := u.service.read()
 	m := &u.outcome.Measures
 	m.Limits, m.Idle = oracle.Limits(requests, from, u.service.now()), (idle-idleBefore)/(total-totalBefore)
@@ -54,19 +53,6 @@ func (u *unattended) measureBaseline(ctx context.Context) error {
 		}
 	}
 	return err
-}
-
-// cpuTicks reads the machine's idle and total CPU time.
-func cpuTicks() (idle, total float64, _ error) {
-	stat, err := os.ReadFile("/proc/stat")
-	if err != nil {
-		return 0, 0, err
-	}
-	var user, nice, system, waiting, hard, soft, stolen float64
-	if _, err := fmt.Sscanf(string(stat), "cpu %f %f %f %f %f %f %f %f", &user, &nice, &system, &idle, &waiting, &hard, &soft, &stolen); err != nil {
-		return 0, 0, fmt.Errorf("parse /proc/stat: %w", err)
-	}
-	return idle + waiting, user + nice + system + idle + waiting + hard + soft + stolen, nil
 }
 
 // measureFailover is measureResumption for a fault that has just begun or ended.

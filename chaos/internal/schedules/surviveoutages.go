@@ -37,7 +37,10 @@ func (p *player) planOutage(ctx context.Context, kind, name, peer string) (outag
 	}
 	o, err := p.withLeader(ctx, kind, name, p.outageOf(ctx, kind, name, peer))
 	if err == nil && kind == unreplicatedOutage {
-		err = p.payUnreplicated(ctx, region)
+		links := p.adminLinksTo(name) // The other regions would otherwise read its journal.
+		unread, kill := cutOf(links), o.fail
+		err = errors.Join(need(len(links) > 0, "no link leads to the admin address of %s", name), unread.fail(), p.payUnreplicated(ctx, region))
+		o.fail = func() error { return errors.Join(kill(), unread.heal()) }
 	}
 	return p.recorded(kind+" "+name, o, describe(kind, name, peer)...), err
 }
@@ -98,6 +101,10 @@ func (p *player) linksOf(region *proc.Region) []*netproxy.Link {
 		links = slices.Concat(links, p.linksBetween(region.Name, other.Name))
 	}
 	return links
+}
+
+func (p *player) adminLinksTo(name string) []*netproxy.Link {
+	return slices.DeleteFunc(slices.Clone(p.d.Links), func(k *netproxy.Link) bool { return !strings.Contains(k.Counters().Route, "-"+name+"/admin") })
 }
 
 func (p *player) linksBetween(a, b string) []*netproxy.Link {

@@ -52,7 +52,7 @@ var (
 
 // MostFailovers returns the number of failovers that the outage may cause, if there is a limit.
 func (f Fault) MostFailovers() (n int64, isLimited bool) {
-	n, isLimited = map[string]int64{restartOutage: 0, overloadOutage: 0, busyOutage: 0, unusedOutage: 0, drainOutage: 0, flappingOutage: 2}[f.Outage]
+	n, isLimited = map[string]int64{restartOutage: 0, overloadOutage: 0, busyOutage: 0, unusedOutage: 0, kafkaOutage: 0, hungKafkaOutage: 0, drainOutage: 0, flappingOutage: 2}[f.Outage]
 	return n, isLimited
 }
 
@@ -115,12 +115,12 @@ func (s Schedule) needsParticipantLinks() bool {
 }
 
 func (s Schedule) validateSurvival() error {
-	const settings = `"rate", "round_trip_ms" and "arbiter_budget_mib"`
+	const settings = `"rate", "round_trip_ms", "client_wait_s" and "arbiter_budget_mib"`
 	switch {
-	case min(s.Rate, s.RoundTripMillis, s.ArbiterBudgetMib) < 0:
+	case min(s.Rate, s.RoundTripMillis, s.ClientWaitSeconds, s.ArbiterBudgetMib) < 0:
 		return fmt.Errorf("%s must not be negative", settings)
 	case !s.Survives():
-		return need(max(s.Rate, s.RoundTripMillis, s.ArbiterBudgetMib) == 0, "%s require %s", settings, survive)
+		return need(max(s.Rate, s.RoundTripMillis, s.ClientWaitSeconds, s.ArbiterBudgetMib) == 0, "%s require %s", settings, survive)
 	case !s.AllRequests:
 		return fmt.Errorf(`%s requires "all_requests"`, survive)
 	}

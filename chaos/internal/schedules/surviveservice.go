@@ -37,18 +37,14 @@ const (
 func describe(kind, region, to string) []oracle.Fault {
 	f := oracle.Fault{Kind: oracle.Broken, Region: region}
 	switch cmp.Or(kind, killOutage) {
-	case killOutage, unreplicatedOutage, expiredOutage:
-		f.Kind, f.RestartsDatabase = oracle.Down, true
+	case killOutage, unreplicatedOutage, expiredOutage, freezeOutage, isolationOutage, drainingStopEvent:
+		f.Kind = oracle.Down
 	case doubleOutage:
 		return slices.Concat(describe(killOutage, region, ""), describe(killOutage, to, ""))
-	case freezeOutage, isolationOutage, drainingStopEvent:
-		f.Kind = oracle.Down
 	case disksOutage, oldDisksOutage, expiredDisksOutage:
 		f.Kind = oracle.LostDisks
 	case rolledBackEvent:
 		return []oracle.Fault{f, {Kind: oracle.LostDisks, Region: region}}
-	case databaseOutage, restartDatabase, switchover:
-		f.RestartsDatabase = true
 	case linkOutage, oneWayOutage, grpcPortOutage, servicePortOutage:
 		f.Kind, f.To = oracle.Link, to
 	case slowOutage:
@@ -61,7 +57,7 @@ func describe(kind, region, to string) []oracle.Fault {
 		f.Kind = oracle.Stopped
 	case returnEvent:
 		return nil
-	case unusedOutage, wrongClock:
+	case unusedOutage, wrongClock, kafkaOutage, hungKafkaOutage:
 		f.Kind = oracle.Harmless
 	case failoverEvent, drainOutage:
 		f.Kind = oracle.Moved
@@ -76,15 +72,20 @@ func describe(kind, region, to string) []oracle.Fault {
 }
 
 // judgeService adds the oracle's verdict to the outcome. The scenario continues after a violation, so that its money is still checked.
-func (p *player) judgeService(starvation string) {
+func (p *player) judgeService(starvation string, cpu cpuHistory) {
 	faults, requests := p.service.read()
 	s := oracle.Schedule{Regions: regionNames[:p.Regions], Faults: faults, Budget: cmp.Or(p.keepFinished, defaultBudget), Rejoin: rejoinBound, Slack: slack}
 	if p.ArbiterBudgetMib > 0 { // Any outage may exhaust it.
 		s.Budget = 0
 	}
-	verdict := s.Judge(requests, p.service.now(), timelyLimit)
-	if n, most := p.counted(Failovers), s.MostMoves(); n > int64(most) {
+	end := p.service.now()
+	verdict := s.Judge(requests, end, timelyLimit)
+	unstarved := cpu.withoutStarved(requests)
+	isOnlyStarved := len(verdict.Violations) > 0 && len(s.Judge(unstarved, end, timelyLimit).Violations) == 0
+	if n, most := p.counted(Failovers), s.MostMoves(); n > int64(most) { // A saturated machine excuses no failover.
 		verdict.Violations = append(verdict.Violations, fmt.Sprintf("%d failovers, although the faults allow at most %d", n, most))
+	} else if isOnlyStarved {
+		starvation = cmp.Or(starvation, fmt.Sprintf("the machine had no idle CPU during the whole wait of %d late requests", len(requests)-len(unstarved)))
 	}
 	p.effect("the oracle judged %d periods, %d of them under a fault; %d had too few requests; excepted: %v",
 		verdict.Judged, verdict.UnderFault, verdict.Inconclusive, verdict.Excepted)

@@ -49,6 +49,34 @@ func TestStarvationIsOneLongPauseOrConstantLateness(t *testing.T) {
 	}
 }
 
+func TestOnlyALateRequestThatWaitedOnASaturatedMachineIsLeftOut(t *testing.T) {
+	var cpu cpuHistory
+	var sample cpuSample
+	for second := range 100 {
+		if isSaturated := second > 40 && second <= 80; !isSaturated {
+			sample.idle += 60
+		}
+		sample.at, sample.total = time.Duration(second)*time.Second, sample.total+200
+		cpu = append(cpu, sample)
+	}
+	const second = time.Second
+	for name, c := range map[string]struct {
+		sent, answered time.Duration
+		stays          bool
+	}{
+		"late while saturated":      {45 * second, 60 * second, false},
+		"timely while saturated":    {45 * second, 50 * second, true},
+		"late with idle CPU":        {10 * second, 25 * second, true},
+		"late since before":         {30 * second, 60 * second, true},
+		"never answered":            {45 * second, oracle.Forever, true},
+		"answered after the sample": {45 * second, 120 * second, true},
+	} {
+		if stays := len(cpu.withoutStarved([]oracle.Request{{Sent: c.sent, Answered: c.answered}})) == 1; stays != c.stays {
+			t.Errorf("%s: it stays: %t", name, stays)
+		}
+	}
+}
+
 // A timeline that the oracle excuses, or that ends too early, would pass whatever the product does.
 func TestTheOracleJudgesTheEndOfEachNamedTimeline(t *testing.T) {
 	const warmUp = 10 * time.Second

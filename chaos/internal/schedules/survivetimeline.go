@@ -59,6 +59,9 @@ type timeline struct {
 
 func (u *unattended) playTimeline(ctx context.Context) error {
 	t := timeline{unattended: u, events: u.events(), heals: map[int]func() error{}}
+	if err := u.prepareFailovers(ctx, t.events); err != nil {
+		return err
+	}
 	previous := 0
 	for _, c := range changesOf(t.events) {
 		if err := bench.Sleep(ctx, time.Duration(c.at-previous)*time.Second); err != nil {

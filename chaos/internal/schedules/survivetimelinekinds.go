@@ -15,6 +15,8 @@ const (
 	intermittentOutage = "intermittent-database"
 	lossyOutage        = "lossy"
 	unusedOutage       = "unused-participant"
+	kafkaOutage        = "kafka"
+	hungKafkaOutage    = "hung-kafka"
 	busyOutage         = "busy"
 	drainOutage        = "drain"
 	rolledBackEvent    = "rolled-back-database"
@@ -30,6 +32,8 @@ const (
 	rolledBackOutage       = "survivor-rolled-back"
 	hungSurvivorOutage     = "survivor-hung"
 	duringRejoinOutage     = "survivor-during-rejoin"
+	withoutKafkaOutage     = "rejoin-without-kafka"
+	withoutUnusedOutage    = "rejoin-without-unused"
 	failoverOutage         = "failover-command"
 	automationOutage       = "automation"
 	drainingRestartOutage  = "draining-restart"
@@ -39,12 +43,12 @@ const (
 var (
 	plainOutages = []string{killOutage, freezeOutage, isolationOutage, databaseOutage, linkOutage, oneWayOutage}
 	grayOutages  = []string{slowOutage, intermittentOutage, lossyOutage, hungOutage}
-	singleEvents = slices.Concat(grayOutages, []string{unusedOutage, drainOutage, busyOutage})
+	singleEvents = slices.Concat(grayOutages, []string{unusedOutage, kafkaOutage, hungKafkaOutage, drainOutage, busyOutage})
 	eventKinds   = slices.Concat(plainOutages, singleEvents, []string{rolledBackEvent, failoverEvent, returnEvent, automationOffEvent, drainingStopEvent})
 	// drawnTimelines are the named ones that DrawSurvival takes turns through.
 	drawnTimelines = []string{slowOutage, rolledBackOutage, failoverOutage, intermittentOutage, duringRejoinOutage, drainingRestartsOutage, lossyOutage,
-		unusedOutage, drainOutage, hungSurvivorOutage, automationOutage, hungOutage}
-	timelineOutages = slices.Concat(drawnTimelines, []string{drainingRestartOutage, busyOutage, timelineOutage})
+		unusedOutage, drainOutage, hungSurvivorOutage, automationOutage, hungOutage, withoutKafkaOutage, withoutUnusedOutage}
+	timelineOutages = slices.Concat(drawnTimelines, []string{drainingRestartOutage, kafkaOutage, hungKafkaOutage, busyOutage, timelineOutage})
 )
 
 // events returns the fault's timeline, if it has one.
@@ -62,6 +66,12 @@ func (f Fault) events() []Event {
 		return []Event{here(isolationOutage, 0, 30), there(hungOutage, 25, 0)}
 	case duringRejoinOutage:
 		return []Event{here(freezeOutage, 0, 25), there(killOutage, 30, 0)}
+	case withoutKafkaOutage:
+		returned := here(returnEvent, 36, 0)
+		returned.Protected = true
+		return []Event{here(kafkaOutage, 0, 0), there(hungKafkaOutage, 0, 0), here(isolationOutage, 15, 20), returned}
+	case withoutUnusedOutage:
+		return []Event{here(unusedOutage, 0, 0), here(killOutage, 0, 20), there(killOutage, 45, 0)}
 	case failoverOutage:
 		return []Event{here(killOutage, 0, 0), here(failoverEvent, 0, 0)}
 	case automationOutage:
