@@ -23,9 +23,11 @@ func twoJournals(t *testing.T) string { return newPostgresDatabase(t) + "," + ne
 
 func (d *shardedDeployment) journals() []string { return strings.Split(d.journal, ",") }
 
+// emptyDatabases first ends the sessions of killed processes. The server still runs their last statements, which can deadlock with the drop.
 func emptyDatabases(t *testing.T, addresses ...string) {
+	const endSessions = "SELECT pg_terminate_backend(pid, 60000) FROM pg_stat_activity WHERE datname = current_database() AND pid <> pg_backend_pid()"
 	for _, address := range addresses {
-		execSQL(t, address, "DROP SCHEMA IF EXISTS public, dtm_barrier CASCADE", "CREATE SCHEMA public")
+		execSQL(t, address, endSessions, "DROP SCHEMA IF EXISTS public, dtm_barrier CASCADE", "CREATE SCHEMA public")
 	}
 }
 
