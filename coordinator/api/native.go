@@ -177,7 +177,9 @@ func (s *Server) spec(gid txn.Gid, in begun, driven bool) (txn.Spec, error) {
 		if m.GetUrl() == "" {
 			return sp, invalid("messages", "message %q has no url", m.GetId())
 		}
-		sp.Branches = append(sp.Branches, txn.Branch{ID: txn.BranchID(m.GetId()), Confirm: m.GetUrl(), Payload: m.GetPayload(), Message: true})
+		sp.Branches = append(sp.Branches, txn.Branch{
+			ID: txn.BranchID(m.GetId()), Confirm: m.GetUrl(), Payload: m.GetPayload(), Message: true, IgnoreBody: m.GetIgnoreBody(),
+		})
 	}
 	if driven && len(in.GetBranches()) == 0 {
 		return sp, invalid("branches", "there is nothing to execute")

@@ -28,6 +28,7 @@ func transactionOf(st *txn.State) *apipb.Transaction {
 		bs := &apipb.BranchState{
 			Id: string(b.ID), TryStatus: b.TryStatus().String(), SecondStatus: b.Two.Status.String(),
 			Attempts: uint32(b.One.Attempts + b.Two.Attempts), LastError: b.One.LastError, Result: b.Result, Message: b.Message,
+			SetAside: b.IsSetAside(),
 		}
 		if b.Two.LastError != "" {
 			bs.LastError = b.Two.LastError

@@ -55,6 +55,7 @@ func (c *Core) call(e *entry, inv txn.Invoke) *Call {
 			continue
 		}
 		call.Payload, call.Account = b.Payload, b.Account
+		call.Message, call.IgnoreBody = b.Message, b.IgnoreBody
 		if inv.Op == s.ForwardOp() && !b.Message && s.Mode != txn.ModeMsg {
 			call.URL, call.OnlyResolve = b.Try, b.Unsent
 			if s.Mode == txn.ModeTCC && c.isRecovering(e.slot.n) {

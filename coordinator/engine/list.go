@@ -46,6 +46,9 @@ func (f *Filter) Matches(s *txn.State) bool {
 // matchesContent applies the parts of the filter that older coordinators ignore.
 func (f *Filter) matchesContent(s *txn.State) bool {
 	hidden := f.HideTestWrites && s.Mode == txn.ModeXA && !s.InDoubt && !s.Phase.Commit() && strings.Contains(string(s.Gid), TestWriteMark)
+	if f.SetAside && !s.HasSetAside() {
+		return false
+	}
 	return !hidden && f.Search.Matches(s)
 }
 
@@ -166,7 +169,7 @@ func (r *Runner) List(ctx context.Context, f Filter, cursor string, limit int) (
 }
 
 func (r *Runner) listJournal(ctx context.Context, f Filter, cursor string, limit int) ([]Reply, string, error) {
-	if f.StuckFails > 0 || f.Stopped || f.InDoubt {
+	if f.StuckFails > 0 || f.Stopped || f.InDoubt || f.SetAside {
 		return nil, "", nil // what is finished is neither
 	}
 	visible := int64(0)

@@ -242,6 +242,8 @@ type Call struct {
 	PossibleAliases []string
 	// Native: the transaction came through the native API, so DTM's rules for answers do not apply.
 	Native bool
+	// Message and IgnoreBody are those of txn.Branch.
+	Message, IgnoreBody bool
 	// Global: the transaction's commit point is the arbiter.
 	Global bool
 	// Recovery: the call is replayed to a participant's database that is being recovered.
@@ -348,6 +350,8 @@ type Filter struct {
 	Stopped bool
 	// InDoubt: only those of a lost region that nobody knows the decision of.
 	InDoubt bool
+	// SetAside selects those with a message that is set aside. With it, a page may be short or empty although more follow.
+	SetAside bool
 	// Search selects by labels and accounts. With it, a page may be short or empty although more follow.
 	Search txn.Search
 	// HideTestWrites leaves out the transactions with which Lockstep tests a slot, unless they are in doubt.

@@ -26,6 +26,8 @@ type StuckTransaction struct {
 	BegunMillis int64  `json:"begun_ms"`
 	// HalfPosted means that it is committed, and a branch is not confirmed.
 	HalfPosted bool `json:"half_posted,omitempty"`
+	// SetAside means that Branch is a message that is not sent again until an operator's retry.
+	SetAside bool `json:"set_aside,omitempty"`
 	// Branch is the one whose call has failed most often. It is empty for a check-back or callback, and if no call is pending.
 	Branch string `json:"branch,omitempty"`
 	Op     string `json:"op,omitempty"`
@@ -60,9 +62,16 @@ func (s StuckSummary) Merge(other StuckSummary) StuckSummary {
 func earlierOfSet(a, b int64) int64 { return earlier(a, cmp.Or(b, a)) }
 
 // oldestStuck has a fixed order, so that a listed transaction stays listed.
+// Messages that are set aside come last, because many old ones would hide a transaction that holds money.
 func oldestStuck(all []StuckTransaction) []StuckTransaction {
+	rank := func(tx StuckTransaction) int {
+		if tx.SetAside && !tx.HalfPosted {
+			return 1
+		}
+		return 0
+	}
 	slices.SortFunc(all, func(a, b StuckTransaction) int {
-		return cmp.Or(cmp.Compare(a.BegunMillis, b.BegunMillis), cmp.Compare(a.Gid, b.Gid))
+		return cmp.Or(rank(a)-rank(b), cmp.Compare(a.BegunMillis, b.BegunMillis), cmp.Compare(a.Gid, b.Gid))
 	})
 	return all[:min(len(all), stuckListedMax)]
 }
@@ -110,6 +119,7 @@ func describeStuck(tx *txn.State) StuckTransaction {
 	consider := func(branch txn.BranchID, op string, call *txn.OpState) {
 		if call.Status == txn.OpPending && (out.Op == "" || call.Fails > out.Fails) {
 			out.Branch, out.Op, out.Fails, out.Error = string(branch), op, call.Fails, call.LastError
+			out.SetAside = call.Rejections >= txn.MessageRejectionsMax
 		}
 	}
 	for i := range tx.Branches {

@@ -59,6 +59,21 @@ func TestTheOldestStuckTransactionsOfAllCoordinatorsAreListed(t *testing.T) {
 	}
 }
 
+func TestMessagesThatAreSetAsideHideNoStuckConfirm(t *testing.T) {
+	t.Parallel()
+	var summary StuckSummary
+	add := func(gid string, begunAt int64, b txn.Branch) {
+		summary.add(&txn.State{Gid: txn.Gid(gid), Mode: txn.ModeTCC, Phase: txn.PhaseCommitting, BegunAt: begunAt, Branches: []txn.Branch{b}}, 0)
+	}
+	for n := range int64(100) {
+		add(fmt.Sprint(n), n, txn.Branch{Message: true, Two: txn.OpState{Fails: 1, Rejections: txn.MessageRejectionsMax}})
+	}
+	add("confirm", 1000, txn.Branch{Two: txn.OpState{Fails: StuckFails}})
+	if all := summary.Merge(StuckSummary{}); all.Count != 101 || all.Oldest[0].Gid != "confirm" || !all.Oldest[1].SetAside {
+		t.Errorf("got %+v", all)
+	}
+}
+
 func TestARepeatThatKeepsThePostedGidIsStuck(t *testing.T) {
 	for label, want := range map[string]int{"true": 1, "": 0} {
 		var summary StuckSummary

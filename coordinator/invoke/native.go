@@ -62,9 +62,12 @@ func isWebPage(header http.Header, body []byte) bool {
 
 func (v *Invoker) native(c *engine.Call) bool { return c.Native && !v.cfg.DTMAnswers }
 
-// rejects reports whether a status says that a try, or a cancel that can be sent by name, is invalid.
+// rejects reports whether a status says that a try, a message, or a cancel that can be sent by name, is invalid.
 // A try waits after 401, 403 and 404, which can be temporary during a rollout.
 func (v *Invoker) rejects(c *engine.Call, status int) bool {
+	if isNativeMessage(c) {
+		return v.rejectsMessage(status)
+	}
 	switch status {
 	case http.StatusBadRequest, http.StatusRequestEntityTooLarge, http.StatusUnsupportedMediaType, http.StatusUnprocessableEntity:
 		return v.native(c) && c.Op == txn.OpTry || mayCancelByName(c)

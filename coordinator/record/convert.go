@@ -32,7 +32,7 @@ func OptionsFromPB(o *recordpb.Options) txn.Options {
 func branchToPB(b *txn.Branch, out *recordpb.Branch) {
 	out.Id, out.Try, out.Confirm, out.Cancel = string(b.ID), b.Try, b.Confirm, b.Cancel
 	out.Payload, out.Message, out.UseResults, out.Account = b.Payload, b.Message, b.UseResults, b.Account
-	out.Unsent = b.Unsent
+	out.Unsent, out.IgnoreBody = b.Unsent, b.IgnoreBody
 	for _, j := range b.After {
 		out.After = append(out.After, uint32(j))
 	}
@@ -50,6 +50,7 @@ func BranchFromPB(b *recordpb.Branch) txn.Branch {
 	out := txn.Branch{
 		ID: txn.BranchID(b.GetId()), Try: b.GetTry(), Confirm: b.GetConfirm(), Cancel: b.GetCancel(),
 		Payload: b.GetPayload(), Message: b.GetMessage(), UseResults: b.GetUseResults(), Account: b.GetAccount(), Unsent: b.GetUnsent(),
+		IgnoreBody: b.GetIgnoreBody(),
 	}
 	for _, j := range b.GetAfter() {
 		out.After = append(out.After, int(j))
@@ -73,7 +74,7 @@ func opFromPB(o *recordpb.OpState) (txn.OpState, error) {
 	}
 	return txn.OpState{
 		Status: txn.OpStatus(o.GetStatus()), Attempts: int(o.GetAttempts()), Fails: int(o.GetFails()),
-		DoneAt: o.GetDoneAt(), LastError: o.GetLastError(),
+		DoneAt: o.GetDoneAt(), LastError: o.GetLastError(), Rejections: int(o.GetRejections()),
 	}, nil
 }
 

@@ -182,6 +182,7 @@ func (e *encoder) branch(br *txn.Branch) {
 	e.bool(8, br.UseResults)
 	e.text(9, br.Account)
 	e.bool(10, br.Unsent)
+	e.bool(11, br.IgnoreBody)
 }
 
 func encodeProgress(s *txn.State, tl *Timeline) ([]byte, error) {
@@ -240,6 +241,7 @@ func (e *encoder) op(field protowire.Number, o *txn.OpState) {
 	e.uint(3, uint64(uint32(o.Fails)))
 	e.uint(4, uint64(o.DoneAt))
 	e.text(5, o.LastError)
+	e.uint(6, uint64(uint32(o.Rejections)))
 	e.shut(at)
 }
 

@@ -80,6 +80,7 @@ func opToPB(o *txn.OpState) *recordpb.OpState {
 	}
 	return &recordpb.OpState{
 		Status: uint32(o.Status), Attempts: uint32(o.Attempts), Fails: uint32(o.Fails), DoneAt: o.DoneAt, LastError: o.LastError,
+		Rejections: uint32(o.Rejections),
 	}
 }
 func TestTheBytesAreThoseOfTheGeneratedCode(t *testing.T) {

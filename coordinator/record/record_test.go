@@ -36,12 +36,14 @@ func drawTx(t *rapid.T) *Tx {
 	for i := range rapid.IntRange(0, 4).Draw(t, "branches") {
 		b := txn.Branch{ID: txn.BranchID(fmt.Sprintf("%02d", i)), Try: text.Draw(t, "try"), Confirm: text.Draw(t, "confirm"), Cancel: text.Draw(t, "cancel"), Payload: data.Draw(t, "payload"), Result: data.Draw(t, "kept"), UseResults: rapid.Bool().Draw(t, "uses")}
 		b.Unsent = rapid.Bool().Draw(t, "unsent")
+		b.IgnoreBody = rapid.Bool().Draw(t, "ignores the body")
 		if i > 0 {
 			b.After = []int{rapid.IntRange(0, i-1).Draw(t, "after")}
 		}
 		b.One = txn.OpState{Status: txn.OpDone, Attempts: rapid.IntRange(0, 99).Draw(t, "one"), Fails: 1, DoneAt: 7, LastError: text.Draw(t, "error")}
 		if phase.Decided() {
 			b.Two = txn.OpState{Status: rapid.SampledFrom([]txn.OpStatus{txn.OpDone, txn.OpSkipped}).Draw(t, "two"), Attempts: 1}
+			b.Two.Rejections = rapid.IntRange(0, txn.MessageRejectionsMax).Draw(t, "rejections")
 		}
 		s.Branches = append(s.Branches, b)
 	}

@@ -250,6 +250,9 @@ func (w *work) startSecond() {
 			if b.Two.Status != OpPending || b.Two.InFlight || b.Two.NextAt > w.at || b.One.InFlight || (blocked != nil && blocked[i]) {
 				continue
 			}
+			if b.IsSetAside() {
+				continue
+			}
 			w.own()
 			b = &w.s.Branches[i]
 			if emptyCall(&w.s, i) {
@@ -422,6 +425,7 @@ func (w *work) feeds(i int) bool {
 
 func (w *work) secondReply(i int, two *OpState, e Reply) {
 	w.settle(two, e, w.s.Branches[i].ID)
+	w.s.Branches[i].countRejection(e)
 	if e.Outcome == Done {
 		two.Status = OpDone
 	} else if e.Unsent && !w.s.Phase.Commit() && w.s.Branches[i].wasNeverSent() {

@@ -105,7 +105,7 @@ type Stop struct {
 	Epoch uint64
 }
 
-// Retry makes everything owed due now, and undoes a Stop.
+// Retry makes everything owed due now, undoes a Stop, and resumes the messages that are set aside.
 type Retry struct {
 	At    int64
 	Epoch uint64

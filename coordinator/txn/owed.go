@@ -33,6 +33,9 @@ func Owed(s State) []Effect {
 		blocked := secondBlocked(&s)
 		for i := range s.Branches {
 			b := &s.Branches[i]
+			if b.IsSetAside() {
+				continue
+			}
 			if b.Two.Status == OpPending && !b.One.InFlight && !emptyCall(&s, i) && (blocked == nil || !blocked[i]) {
 				add(b.ID, s.SecondOp(i, s.Phase.Commit()), &b.Two)
 			}
@@ -88,6 +91,9 @@ func NextWake(s *State) int64 {
 		for i := range s.Branches {
 			b := &s.Branches[i]
 			open = open || b.Two.Status == OpPending || b.One.InFlight
+			if b.IsSetAside() {
+				continue
+			}
 			if b.Two.Status == OpPending && !b.Two.InFlight && !b.One.InFlight && (blocked == nil || !blocked[i]) {
 				earliest(b.Two.NextAt)
 			}

@@ -125,6 +125,8 @@ type Branch struct {
 	After []int
 	// Message: delivered at least once if and only if the transaction commits; has neither try nor cancel.
 	Message bool
+	// IgnoreBody means that every status from 200 to 299 delivers the message, whatever the answer's body says.
+	IgnoreBody bool
 	// UseResults: the forward call carries the results of the branches in After.
 	UseResults bool
 	// Account is what the branch works on: the account's slot says where its home is. Empty: the transaction's own slot.
@@ -183,6 +185,8 @@ type OpState struct {
 	Attempts int
 	// Fails counts the answers since the last Done or Ongoing that were neither.
 	Fails int
+	// Rejections counts the answers that have called a message invalid; see setaside.go.
+	Rejections int
 	// NextAt is when the next attempt is due, in unix milliseconds; 0 means at once.
 	NextAt int64
 	// DoneAt is when it was answered for good.
@@ -265,8 +269,8 @@ func (s *State) MaxFails() int {
 	}
 	for i := range s.Branches {
 		for _, op := range []*OpState{&s.Branches[i].One, &s.Branches[i].Two} {
-			if op.Status == OpPending && op.Fails > m {
-				m = op.Fails
+			if op.Status == OpPending {
+				m = max(m, op.Fails, op.Rejections)
 			}
 		}
 	}

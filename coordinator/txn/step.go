@@ -520,8 +520,9 @@ func (w *work) retry() error {
 	case w.s.InDoubt:
 		return w.s.refuseDoubt("retried")
 	}
-	if w.s.Stopped {
+	if w.s.Stopped || w.s.HasSetAside() {
 		w.s.Stopped = false
+		w.resumeMessages()
 		w.touch()
 		w.emit(Save{})
 	}

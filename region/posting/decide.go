@@ -194,7 +194,7 @@ func (r *Record) common(purpose Purpose, op txn.Op, address string) *engine.Call
 		Gid: s.Gid, Slot: r.Slot, Mode: s.Mode, Branch: b.ID, Op: op, OpWord: op.String(), URL: address, Protocol: s.Opt.Protocol,
 		Payload: b.Payload, Headers: s.Opt.Headers, Timeout: s.RequestTimeout(), Account: b.Account,
 		Native: s.Digest != "", Global: s.Opt.Durability == txn.Global, Recovery: purpose == Recover, BegunAt: s.BegunAt,
-		Rerun: op != txn.OpCancel && s.MayRepeat(),
+		Rerun: op != txn.OpCancel && s.MayRepeat(), Message: b.Message, IgnoreBody: b.IgnoreBody,
 	}
 }
 

@@ -193,9 +193,13 @@ func (s *Server) list(w http.ResponseWriter, r *http.Request) {
 			f.InDoubt = true
 			continue
 		}
+		if st == SetAside {
+			f.SetAside = true
+			continue
+		}
 		p, ok := txn.ParsePhase(st)
 		if !ok || p == txn.PhaseNone {
-			bad("status", fmt.Sprintf("%q is none of prepared, running, committing, aborting, committed, aborted, stopped, in-doubt", st))
+			bad("status", fmt.Sprintf("%q is none of prepared, running, committing, aborting, committed, aborted, stopped, in-doubt, set-aside", st))
 			return
 		}
 		f.Phases = append(f.Phases, p)

@@ -16,6 +16,9 @@ import (
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
+// SetAside is the status of a message that its receiver has rejected too often. As a list's filter, it selects their transactions.
+const SetAside = "set-aside"
+
 // Transaction is a transaction as operators see it. Times are unix milliseconds, 0 where there is none.
 type Transaction struct {
 	Gid        string   `json:"gid"`
@@ -45,6 +48,8 @@ type Transaction struct {
 	Accounts []Account         `json:"accounts,omitempty"`
 	// Warnings name the holds that an operator's commit lacks, or could not check. Only the answer to that request has them.
 	Warnings []string `json:"warnings,omitempty"`
+	// SetAside means that one of its messages is not sent again until a retry.
+	SetAside bool `json:"set_aside,omitempty"`
 }
 
 // Decided is commit or abort; "" before either.
@@ -93,7 +98,7 @@ func ViewOf(rep *engine.Reply, full bool) Transaction {
 	t := Transaction{
 		Gid: string(s.Gid), Mode: s.Mode.String(), Status: s.Phase.String(), Phase: s.Phase.String(), Slot: slot.Of(string(s.Gid)), Epoch: s.Epoch,
 		BegunAt: s.BegunAt, UpdatedAt: s.UpdatedAt, DecidedAt: s.DecidedAt, FinishedAt: s.FinishedAt, Reason: s.Reason, Fails: s.MaxFails(), Bodies: !rep.Trimmed,
-		Caller: cmp.Or(s.Caller, s.Tenant), Tenant: s.Tenant, Labels: s.Labels, Accounts: accountsOf(s),
+		Caller: cmp.Or(s.Caller, s.Tenant), Tenant: s.Tenant, Labels: s.Labels, Accounts: accountsOf(s), SetAside: s.HasSetAside(),
 	}
 	if next := txn.NextWake(s); next > 1 {
 		t.NextAt = next
@@ -187,6 +192,9 @@ func branchOf(s *txn.State, i int) Branch {
 	}
 	if st != "" {
 		out.Status = st
+	}
+	if b.IsSetAside() {
+		out.Status, out.NextAt = SetAside, 0
 	}
 	if out.Replaced = b.Replaced; s.IsVoid(i) {
 		out.Op, out.URL, out.Status = s.SecondOp(i, s.Phase.Commit()).String(), b.Replaced, "void"

@@ -306,6 +306,7 @@ type Message struct {
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"` // unique among branches and messages
 	Url           string                 `protobuf:"bytes,2,opt,name=url,proto3" json:"url,omitempty"`
 	Payload       []byte                 `protobuf:"bytes,3,opt,name=payload,proto3" json:"payload,omitempty"`
+	IgnoreBody    bool                   `protobuf:"varint,4,opt,name=ignore_body,json=ignoreBody,proto3" json:"ignore_body,omitempty"` // status 200 delivers it even if the answer's body contains FAILURE or ONGOING, as 201 to 299 always do
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -359,6 +360,13 @@ func (x *Message) GetPayload() []byte {
 		return x.Payload
 	}
 	return nil
+}
+
+func (x *Message) GetIgnoreBody() bool {
+	if x != nil {
+		return x.IgnoreBody
+	}
+	return false
 }
 
 type Options struct {
@@ -1038,6 +1046,7 @@ type BranchState struct {
 	LastError     string                 `protobuf:"bytes,5,opt,name=last_error,json=lastError,proto3" json:"last_error,omitempty"`
 	Result        []byte                 `protobuf:"bytes,6,opt,name=result,proto3" json:"result,omitempty"`
 	Message       bool                   `protobuf:"varint,7,opt,name=message,proto3" json:"message,omitempty"`
+	SetAside      bool                   `protobuf:"varint,8,opt,name=set_aside,json=setAside,proto3" json:"set_aside,omitempty"` // the receiver has rejected this message five times; it stays pending until an operator sends it again
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1117,6 +1126,13 @@ func (x *BranchState) GetResult() []byte {
 func (x *BranchState) GetMessage() bool {
 	if x != nil {
 		return x.Message
+	}
+	return false
+}
+
+func (x *BranchState) GetSetAside() bool {
+	if x != nil {
+		return x.SetAside
 	}
 	return false
 }
@@ -1290,11 +1306,13 @@ const file_coordinator_api_apipb_lockstep_proto_rawDesc = "" +
 	"\vuse_results\x18\a \x01(\bR\n" +
 	"useResults\x12\x18\n" +
 	"\aaccount\x18\b \x01(\tR\aaccount\x12\x15\n" +
-	"\x06no_try\x18\t \x01(\bR\x05noTry\"E\n" +
+	"\x06no_try\x18\t \x01(\bR\x05noTry\"f\n" +
 	"\aMessage\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x10\n" +
 	"\x03url\x18\x02 \x01(\tR\x03url\x12\x18\n" +
-	"\apayload\x18\x03 \x01(\fR\apayload\"\xd5\x02\n" +
+	"\apayload\x18\x03 \x01(\fR\apayload\x12\x1f\n" +
+	"\vignore_body\x18\x04 \x01(\bR\n" +
+	"ignoreBody\"\xd5\x02\n" +
 	"\aOptions\x12\x1d\n" +
 	"\n" +
 	"timeout_ms\x18\x01 \x01(\x03R\ttimeoutMs\x12,\n" +
@@ -1366,7 +1384,7 @@ const file_coordinator_api_apipb_lockstep_proto_rawDesc = "" +
 	"\x06labels\x18\r \x03(\v2$.lockstep.v1.Transaction.LabelsEntryR\x06labels\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xce\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xeb\x01\n" +
 	"\vBranchState\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1d\n" +
 	"\n" +
@@ -1376,7 +1394,8 @@ const file_coordinator_api_apipb_lockstep_proto_rawDesc = "" +
 	"\n" +
 	"last_error\x18\x05 \x01(\tR\tlastError\x12\x16\n" +
 	"\x06result\x18\x06 \x01(\fR\x06result\x12\x18\n" +
-	"\amessage\x18\a \x01(\bR\amessage\"\xe5\x02\n" +
+	"\amessage\x18\a \x01(\bR\amessage\x12\x1b\n" +
+	"\tset_aside\x18\b \x01(\bR\bsetAside\"\xe5\x02\n" +
 	"\vListRequest\x12*\n" +
 	"\x06phases\x18\x01 \x03(\x0e2\x12.lockstep.v1.PhaseR\x06phases\x12\x12\n" +
 	"\x04mode\x18\x02 \x01(\tR\x04mode\x12\x1d\n" +

@@ -80,6 +80,8 @@ type Branch struct {
 type Message struct {
 	ID, URL string
 	Payload []byte
+	// IgnoreBody makes status 200 deliver the message even if the answer's body contains FAILURE or ONGOING.
+	IgnoreBody bool
 }
 
 // Options of a transaction; zero fields are the coordinator's defaults. Times are rounded down to milliseconds.
@@ -278,7 +280,7 @@ func (t *Tx) wire() ([]*apipb.Branch, []*apipb.Message, *apipb.Options) {
 	}
 	var ms []*apipb.Message
 	for _, m := range t.Messages {
-		ms = append(ms, &apipb.Message{Id: m.ID, Url: m.URL, Payload: m.Payload})
+		ms = append(ms, &apipb.Message{Id: m.ID, Url: m.URL, Payload: m.Payload, IgnoreBody: m.IgnoreBody})
 	}
 	o := t.Options
 	return bs, ms, &apipb.Options{

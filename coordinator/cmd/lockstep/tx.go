@@ -15,7 +15,7 @@ import (
 type txCmd struct {
 	List  txListCmd  `cmd:"" help:"List transactions, newest first."`
 	Show  txShowCmd  `cmd:"" help:"Show one transaction and all its calls."`
-	Retry txRetryCmd `cmd:"" help:"Retry a transaction's pending calls now. Also resumes a stopped transaction."`
+	Retry txRetryCmd `cmd:"" help:"Retry a transaction's pending calls now. Also resumes a stopped transaction, and sends messages that are set aside again."`
 	Stop  txStopCmd  `cmd:"" help:"Stop calling a transaction's branches until tx retry. Its decision does not change."`
 
 	End     txEndCmd     `cmd:"" help:"End a decided transaction whose confirm or cancel keeps failing: post it, or void it and compensate. Reads the result back."`
@@ -24,7 +24,7 @@ type txCmd struct {
 
 type txListCmd struct {
 	target
-	Status    []string      `help:"Filter by status: prepared, running, committing, aborting, committed, aborted, stopped or in-doubt." placeholder:"STATUS"`
+	Status    []string      `help:"Filter by status: prepared, running, committing, aborting, committed, aborted, stopped, in-doubt, or set-aside for those with a rejected message." placeholder:"STATUS"`
 	InDoubt   bool          `help:"Only transactions whose outcome is unknown after a failover."`
 	Mode      string        `help:"Filter by mode: tcc, saga, msg, xa or workflow."`
 	OlderThan time.Duration `help:"Only transactions that began at least this long ago." placeholder:"1h"`
@@ -257,14 +257,6 @@ func (c *target) show(e *env, t *admin.Transaction) error {
 	}
 	return nil
 }
-
-type txRetryCmd struct {
-	target
-	Gid string `arg:"" help:"The transaction's gid."`
-}
-
-// Run retries one transaction.
-func (c *txRetryCmd) Run(e *env) error { return c.act(e, "retry", c.Gid) }
 
 type txStopCmd struct {
 	target

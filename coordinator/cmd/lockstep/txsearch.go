@@ -63,6 +63,9 @@ func details(t *admin.Transaction) string {
 	if t.Region != "" {
 		parts = append(parts, "in "+t.Region)
 	}
+	if t.SetAside {
+		parts = append(parts, "a message is set aside")
+	}
 	if t.Fails > 0 && t.NextAt > 0 {
 		parts = append(parts, "next retry "+stamp(t.NextAt))
 	}

@@ -92,6 +92,7 @@ interface AdminTransaction {
   labels?: Record<string, string> | null;
   accounts?: Array<AdminAccount> | null;
   warnings?: Array<string> | null;
+  set_aside?: boolean;
 }
 
 interface AdminclientCoordinator {
@@ -867,6 +868,7 @@ interface EngineStuckTransaction {
   stopped?: boolean;
   begun_ms: number;
   half_posted?: boolean;
+  set_aside?: boolean;
   branch?: string;
   op?: string;
   fails: number;

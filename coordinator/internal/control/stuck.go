@@ -43,6 +43,8 @@ func describeStuck(region string, tx engine.StuckTransaction) string {
 	switch {
 	case tx.Op == "":
 		return line
+	case tx.SetAside:
+		return line + ": its message " + text.Escape(tx.Branch) + " is set aside until tx retry, because the receiver rejects it: " + text.Escape(tx.Error)
 	case tx.Error == "":
 		return line + ": the " + call + " is pending"
 	}

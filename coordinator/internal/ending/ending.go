@@ -188,6 +188,10 @@ func (r *run) choose() (chosen []int, _ error) {
 	if candidates := max(len(chosen), uncertainSteps(s)); voidsUnnamed && candidates > 1 {
 		return nil, r.refuse(txn.CodeInvalid, "%d steps may have run; name each one that you have checked with --branch", candidates)
 	}
+	// An operator who discards a rejected message must not void a confirm, or a message that may still arrive, with it.
+	if discardsUnnamed := r.Action == Void && len(r.Branches) == 0 && s.HasSetAside(); discardsUnnamed && len(chosen) > 1 {
+		return nil, r.refuse(txn.CodeInvalid, "%d calls are pending, including a message that is set aside; name each one to void with --branch", len(chosen))
+	}
 	if r.URL != "" && len(chosen) > 1 {
 		return nil, r.refuse(txn.CodeInvalid, "%d branches have a pending call; name the one that gets the URL with --branch", len(chosen))
 	}

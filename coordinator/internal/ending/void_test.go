@@ -34,3 +34,16 @@ func TestADisplacedCommitIsCompensatedOnlyAfterItsRecordIsGivenUp(t *testing.T) 
 		}
 	}
 }
+
+func TestDiscardingAMessageVoidsNoOtherCall(t *testing.T) {
+	rejected := txn.Branch{ID: "hook", Confirm: "http://hook", Message: true, Two: txn.OpState{Rejections: txn.MessageRejectionsMax}}
+	state := txn.State{Mode: txn.ModeTCC, Phase: txn.PhaseCommitting, Branches: []txn.Branch{rejected, {ID: "credit", Confirm: "http://bank"}}}
+	r := run{Request: Request{Action: Void, Unverified: true}, state: state}
+	if chosen, err := r.choose(); err == nil {
+		t.Errorf("without --branch, it voids the branches %v", chosen)
+	}
+	r.Branches = []string{"hook"}
+	if chosen, err := r.choose(); err != nil || len(chosen) != 1 || chosen[0] != 0 {
+		t.Errorf("with --branch, it voids the branches %v: %v", chosen, err)
+	}
+}

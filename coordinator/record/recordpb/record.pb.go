@@ -573,8 +573,9 @@ type Branch struct {
 	After         []uint32               `protobuf:"varint,6,rep,packed,name=after,proto3" json:"after,omitempty"`
 	Message       bool                   `protobuf:"varint,7,opt,name=message,proto3" json:"message,omitempty"`
 	UseResults    bool                   `protobuf:"varint,8,opt,name=use_results,json=useResults,proto3" json:"use_results,omitempty"`
-	Account       string                 `protobuf:"bytes,9,opt,name=account,proto3" json:"account,omitempty"` // the account it works on; empty: the transaction's own slot stands for it
-	Unsent        bool                   `protobuf:"varint,10,opt,name=unsent,proto3" json:"unsent,omitempty"` // its participant was not registered, and its try has not been sent; older releases ignore it
+	Account       string                 `protobuf:"bytes,9,opt,name=account,proto3" json:"account,omitempty"`                           // the account it works on; empty: the transaction's own slot stands for it
+	Unsent        bool                   `protobuf:"varint,10,opt,name=unsent,proto3" json:"unsent,omitempty"`                           // its participant was not registered, and its try has not been sent; older releases ignore it
+	IgnoreBody    bool                   `protobuf:"varint,11,opt,name=ignore_body,json=ignoreBody,proto3" json:"ignore_body,omitempty"` // every 2xx status delivers this message; older releases ignore it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -675,6 +676,13 @@ func (x *Branch) GetAccount() string {
 func (x *Branch) GetUnsent() bool {
 	if x != nil {
 		return x.Unsent
+	}
+	return false
+}
+
+func (x *Branch) GetIgnoreBody() bool {
+	if x != nil {
+		return x.IgnoreBody
 	}
 	return false
 }
@@ -989,6 +997,7 @@ type OpState struct {
 	Fails         uint32                 `protobuf:"varint,3,opt,name=fails,proto3" json:"fails,omitempty"`
 	DoneAt        int64                  `protobuf:"varint,4,opt,name=done_at,json=doneAt,proto3" json:"done_at,omitempty"`
 	LastError     string                 `protobuf:"bytes,5,opt,name=last_error,json=lastError,proto3" json:"last_error,omitempty"`
+	Rejections    uint32                 `protobuf:"varint,6,opt,name=rejections,proto3" json:"rejections,omitempty"` // answers that have called a message invalid; older releases ignore it, and keep sending
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1056,6 +1065,13 @@ func (x *OpState) GetLastError() string {
 		return x.LastError
 	}
 	return ""
+}
+
+func (x *OpState) GetRejections() uint32 {
+	if x != nil {
+		return x.Rejections
+	}
+	return 0
 }
 
 // Attempt is one branch call that was answered.
@@ -1274,7 +1290,7 @@ const file_coordinator_record_recordpb_record_proto_rawDesc = "" +
 	"durability\x1a:\n" +
 	"\fHeadersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xf9\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x9a\x02\n" +
 	"\x06Branch\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x10\n" +
 	"\x03try\x18\x02 \x01(\tR\x03try\x12\x18\n" +
@@ -1287,7 +1303,9 @@ const file_coordinator_record_recordpb_record_proto_rawDesc = "" +
 	"useResults\x12\x18\n" +
 	"\aaccount\x18\t \x01(\tR\aaccount\x12\x16\n" +
 	"\x06unsent\x18\n" +
-	" \x01(\bR\x06unsent\"r\n" +
+	" \x01(\bR\x06unsent\x12\x1f\n" +
+	"\vignore_body\x18\v \x01(\bR\n" +
+	"ignoreBody\"r\n" +
 	"\fWorkflowStep\x12\x16\n" +
 	"\x06branch\x18\x01 \x01(\tR\x06branch\x12\x0e\n" +
 	"\x02op\x18\x02 \x01(\tR\x02op\x12\x16\n" +
@@ -1317,14 +1335,17 @@ const file_coordinator_record_recordpb_record_proto_rawDesc = "" +
 	"\vparticipant\x18\x04 \x01(\fR\vparticipant\x12\x18\n" +
 	"\achanges\x18\x05 \x01(\fR\achanges\x12\x1c\n" +
 	"\tcorrected\x18\x06 \x01(\bR\tcorrected\x12#\n" +
-	"\rcorrected_url\x18\a \x01(\tR\fcorrectedUrl\"\x8b\x01\n" +
+	"\rcorrected_url\x18\a \x01(\tR\fcorrectedUrl\"\xab\x01\n" +
 	"\aOpState\x12\x16\n" +
 	"\x06status\x18\x01 \x01(\rR\x06status\x12\x1a\n" +
 	"\battempts\x18\x02 \x01(\rR\battempts\x12\x14\n" +
 	"\x05fails\x18\x03 \x01(\rR\x05fails\x12\x17\n" +
 	"\adone_at\x18\x04 \x01(\x03R\x06doneAt\x12\x1d\n" +
 	"\n" +
-	"last_error\x18\x05 \x01(\tR\tlastError\"\xb7\x01\n" +
+	"last_error\x18\x05 \x01(\tR\tlastError\x12\x1e\n" +
+	"\n" +
+	"rejections\x18\x06 \x01(\rR\n" +
+	"rejections\"\xb7\x01\n" +
 	"\aAttempt\x12\x16\n" +
 	"\x06branch\x18\x01 \x01(\tR\x06branch\x12\x0e\n" +
 	"\x02op\x18\x02 \x01(\rR\x02op\x12\x16\n" +

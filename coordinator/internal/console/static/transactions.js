@@ -16,6 +16,7 @@ const views = {
   stuck: { label: "Stuck", filter: { stuck: "true" } },
   "in-doubt": { label: "In doubt", filter: { status: "in-doubt" } },
   stopped: { label: "Stopped", filter: { status: "stopped" } },
+  "set-aside": { label: "Message set aside", filter: { status: "set-aside" } },
   committed: { label: "Committed", filter: { status: "committed" } },
   aborted: { label: "Aborted", filter: { status: "aborted" } },
   tests: { label: "All, with test writes", filter: { hide_test_writes: "false" } },

@@ -10,7 +10,7 @@ import { ago, duration, sentence } from "./format.js";
 const tones = {
   up: "good", committed: "good", done: "good", repaired: "good", ok: "good", commit: "good",
   running: "info", prepared: "info", committing: "info", calling: "info",
-  aborting: "warn", paused: "warn", stopped: "warn", open: "warn", waived: "warn", warning: "warn", refused: "warn", unknown: "warn",
+  aborting: "warn", paused: "warn", stopped: "warn", "set-aside": "warn", open: "warn", waived: "warn", warning: "warn", refused: "warn", unknown: "warn",
   unreachable: "bad", "in-doubt": "bad", "in doubt": "bad", quarantined: "bad", failed: "bad",
 };
 

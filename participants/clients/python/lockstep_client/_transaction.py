@@ -26,11 +26,16 @@ class Branch:
 
 @dataclass(frozen=True)
 class Message:
-    """A message that is delivered at least once if the transaction commits."""
+    """A message that is delivered at least once if the transaction commits.
+
+    With ignore_body, status 200 delivers it even if the answer's body contains FAILURE or ONGOING.
+    """
 
     id: str
     url: str
     payload: Mapping[str, object]
+    _: KW_ONLY
+    ignore_body: bool = False
 
 
 def key_fields(key: str) -> Json:
@@ -54,4 +59,7 @@ def branch_fields(branch: Branch, position: int) -> Json:
 
 
 def message_fields(message: Message) -> Json:
-    return {"id": message.id, "url": message.url, "payload": b64encode(encode(message.payload)).decode()}
+    fields: Json = {"id": message.id, "url": message.url, "payload": b64encode(encode(message.payload)).decode()}
+    if message.ignore_body:  # An older coordinator refuses a request with this field.
+        fields["ignore_body"] = True
+    return fields

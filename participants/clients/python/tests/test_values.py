@@ -19,7 +19,8 @@ class ValuesTest(unittest.TestCase):
             Branch("cards", "spend", {"serial": 2**53 + 1, "amount": Decimal("12.30")}),
             Branch("https://stock.example/", "take", {}, id="ship", after=["1"], use_results=True),
         ]
-        client.execute("{ann}order-7", branches, messages=[Message("mail", "lockstep://mail/send", {})], wait="settled",
+        messages = [Message("mail", "lockstep://mail/send", {}), Message("hook", "https://example.com/hook", {}, ignore_body=True)]
+        client.execute("{ann}order-7", branches, messages=messages, wait="settled",
                        durability="global", labels={"order": "7"}, branch_headers={"X-Shop": "a"}, abort_after=1.5, branch_timeout=6)
         client.execute("order-7", branches)
         self.assertEqual(json.loads(region.bodies[0]), json.loads(Path("testdata/request.json").read_text()))

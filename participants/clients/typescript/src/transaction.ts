@@ -20,6 +20,8 @@ export interface Message {
   id: string;
   url: string;
   payload: object;
+  /** Makes status 200 deliver the message even if the answer's body contains FAILURE or ONGOING. */
+  ignoreBody?: boolean;
 }
 
 /** Takes the hash tag from the key itself. As a separate argument, it could differ in a repeat, which would then be charged again. */
@@ -39,8 +41,9 @@ export function branchFields({ participant, name, payload, id, after = [], useRe
   };
 }
 
-export function messageFields({ id, url, payload }: Message): Json {
-  return { id, url, payload: base64(payload) };
+export function messageFields({ id, url, payload, ignoreBody }: Message): Json {
+  // An older coordinator refuses a request with the field ignore_body.
+  return { id, url, payload: base64(payload), ...(ignoreBody && { ignore_body: true }) };
 }
 
 function base64(payload: object): string {

@@ -14,7 +14,8 @@ test("a request is the same in both languages", async (t) => {
     { participant: "https://stock.example/", name: "take", payload: {}, id: "ship", after: ["1"], useResults: true },
   ];
   await client.execute("{ann}order-7", branches, {
-    messages: [{ id: "mail", url: "lockstep://mail/send", payload: {} }], wait: "settled",
+    messages: [{ id: "mail", url: "lockstep://mail/send", payload: {} }, { id: "hook", url: "https://example.com/hook", payload: {}, ignoreBody: true }],
+    wait: "settled",
     durability: "global", labels: { order: "7" }, branchHeaders: { "X-Shop": "a" }, abortAfterMs: 1500, branchTimeoutMs: 6000,
   });
   await client.execute("order-7", branches);

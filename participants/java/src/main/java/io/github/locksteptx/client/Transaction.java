@@ -94,6 +94,14 @@ public final class Transaction {
         return this;
     }
 
+    /** Makes status 200 deliver a message even if the answer's body contains {@code FAILURE} or {@code ONGOING}. */
+    public Transaction ignoreBody(String messageId) {
+        parts.stream().map(Part::fields).filter(part -> part.path("id").asText().equals(messageId) && part.has("url")).findFirst()
+                .orElseThrow(() -> new IllegalArgumentException("Add the message " + messageId + " first"))
+                .put("ignore_body", true);
+        return this;
+    }
+
     public Transaction durability(Durability durability) {
         fields.withObjectProperty("options").put("durability", "DURABILITY_" + durability.name());
         return this;

@@ -193,6 +193,13 @@ class LockstepClientTest {
     }
 
     @Test
+    void onlyAMessageCanIgnoreTheBodyOfItsAnswer() {
+        Transaction transaction = Transaction.withKey("k").message("m", "u", Map.of());
+        assertThat(transaction.ignoreBody("m").toJson(new ObjectMapper()).toString()).contains("\"ignore_body\":true");
+        assertThatThrownBy(() -> transaction.ignoreBody("other")).isInstanceOf(IllegalArgumentException.class);
+    }
+
+    @Test
     void theBeanSendsTheTokenAndTheCurrentTrace() throws IOException {
         try (var context = new SpringApplicationBuilder(Application.class).web(WebApplicationType.NONE)
                 .run("--lockstep.client.urls=" + server(COMMITTED), "--lockstep.client.token=secret")) {
