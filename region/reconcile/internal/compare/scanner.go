@@ -131,7 +131,7 @@ func (r *Scanner) unread(rep *Report, region string) {
 		switch e := p.Endpoints[region]; {
 		case e == "":
 		case slices.Contains(r.Excluded, p.Name):
-			rep.NotePartial("participant %s: excluded by the operator", p.Name)
+			rep.NotePartial("participant %s: excluded from this scan", p.Name)
 		case remote.BarrierOnly(&p, region):
 			rep.NotePartial("participant %s: it is %s, so only its barrier rows were compared with TCC decisions", p.Name, p.Placement)
 		case p.Can == nil:
