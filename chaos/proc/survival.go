@@ -45,8 +45,18 @@ func (s Survival) ServesAllSlots() bool {
 
 // IsSettled reports whether every region is current and has had its failback. It excuses the failback after a relapse, which waits ten minutes.
 func (s Survival) IsSettled() bool {
-	for region, m := range s.Regions {
-		if !s.IsCurrent(region) || m.Displaced && survival.FailbackWait(m, 0) == 0 {
+	for _, m := range s.Regions {
+		if m.Displaced && survival.FailbackWait(m, 0) == 0 {
+			return false
+		}
+	}
+	return s.IsRecovered()
+}
+
+// IsRecovered reports whether every region is current, and every slot is served. A failback may still be due.
+func (s Survival) IsRecovered() bool {
+	for region := range s.Regions {
+		if !s.IsCurrent(region) {
 			return false
 		}
 	}

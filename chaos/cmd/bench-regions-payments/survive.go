@@ -32,8 +32,8 @@ type survivalRow struct {
 	// outage defaults to the name, and seconds is the schedule's.
 	outage  string
 	seconds int
-	// resumption, rejoin and move are the targets of those schedules.Measures.
-	resumption, rejoin, move time.Duration
+	// resumption, rejoin, move and lag are the targets of those schedules.Measures.
+	resumption, rejoin, move, lag time.Duration
 	// isSwapped exchanges the two regions.
 	isSwapped bool
 	// isLong rows last for --long-rows. In an isPlanned row no request may fail.
@@ -48,6 +48,7 @@ const (
 	rejoinTarget      = 40 * time.Second
 	moveTarget        = 15 * time.Second
 	moveWaitTarget    = 2 * time.Second
+	lagTarget         = 2 * time.Second
 	leastIdle         = 1.0 / 3
 )
 
@@ -73,6 +74,8 @@ var survivalRows = []survivalRow{
 	{name: "drain", seconds: 5, move: moveTarget, isPlanned: true},
 	{name: "draining-restart", seconds: 5, move: moveTarget, isPlanned: true},
 	{name: "draining-rolling-restart", seconds: 5, move: moveTarget, isPlanned: true},
+	{name: "kafka", seconds: 45, lag: lagTarget},
+	{name: "hung-kafka", seconds: 45, lag: lagTarget},
 	{name: "old-disks", resumption: regionLossTarget},
 	{name: "disks", resumption: regionLossTarget},
 	{name: "expired", resumption: regionLossTarget},

@@ -48,6 +48,9 @@ func (row survivalRow) report(targets *bench.Targets, o schedules.Outcome) {
 		duration("moving all of a region's slots", m.Move, row.move)
 		duration("longest wait of a request in a move", m.Load.LongestWait, min(row.move, moveWaitTarget))
 	}
+	if m.Lag > 0 {
+		duration("greatest replica lag while Kafka is down", m.Lag, row.lag)
+	}
 	if row.isPlanned {
 		figure("requests that had to be repeated", "%.0f", float64(m.Load.Failed), 0, true)
 		figure("of these, requests that were answered with an error", "%.0f", float64(m.Load.Refused), 0, true)

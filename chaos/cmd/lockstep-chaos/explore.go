@@ -19,6 +19,7 @@ import (
 type exploreCmd struct {
 	paymentFlags
 	Survive   survivalMode  `help:"With region: draw outages, gray and overlapping faults and operators' commands, on two and three regions in turn. Requests must be served while the faults last." placeholder:"region"`
+	Standing  bool          `help:"With --survive region: give every schedule a failing outside service, rejected rows and a dead participant, and so draw no drain or failback. By default, most schedules have those that fit."`
 	For       time.Duration `help:"Start no further schedule after this time. Each schedule uses the next seed." default:"30m"`
 	ShrinkFor time.Duration `help:"Time limit for shrinking a failed schedule; a run in progress finishes. With 0, the schedule is only saved." default:"15m"`
 }
@@ -27,6 +28,9 @@ type exploreCmd struct {
 func (c *exploreCmd) Run(ctx context.Context, out io.Writer) error {
 	if c.For <= 0 || c.ShrinkFor < 0 {
 		return usageError{errors.New("--for must be positive, and --shrink-for must not be negative")}
+	}
+	if c.Standing && c.Survive == "" {
+		return usageError{errors.New("--standing requires --survive region")}
 	}
 	r, err := c.runner(out)
 	if err != nil {
@@ -61,6 +65,9 @@ func (c *exploreCmd) drawer(r *scheduleRunner) func(seed uint64) schedules.Sched
 		r.log.Printf("no schedule has a wrong clock: %v", noClocks)
 	}
 	return func(seed uint64) schedules.Schedule {
+		if c.Standing {
+			return schedules.DrawStanding(seed).WithRoutineWork(noVolumes == nil, noClocks == nil)
+		}
 		if c.Survive != "" {
 			return schedules.DrawSurvival(seed).WithRoutineWork(noVolumes == nil, noClocks == nil)
 		}

@@ -71,7 +71,7 @@ func (s Schedule) settledAt(at time.Duration) time.Duration {
 	harmful := 0
 	for _, f := range s.Faults {
 		mayStillMatter := f.From <= at && at-s.Rejoin < f.Until
-		if !mayStillMatter || f.Kind == Harmless {
+		if !mayStillMatter || f.isHarmless() {
 			continue
 		}
 		harmful++
@@ -143,7 +143,7 @@ func (t timeline) couldServe(at time.Duration, faults []Fault) bool {
 
 // pass lets the regions rejoin that have had no fault for long enough, while nothing else was disturbed.
 func (t timeline) pass(from, until time.Duration, faults []Fault) {
-	isDisturbed := slices.ContainsFunc(faults, func(f Fault) bool { return f.Kind != Harmless })
+	isDisturbed := slices.ContainsFunc(faults, func(f Fault) bool { return !f.isHarmless() })
 	for _, h := range t.regions {
 		if isDisturbed {
 			h.calm = 0

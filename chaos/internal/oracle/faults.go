@@ -28,6 +28,9 @@ const (
 	NoMajority Kind = "no majority"
 	// Harmless must move no slot. Examples are a dead participant that no request uses, and the loss of one of several coordinators.
 	Harmless Kind = "harmless"
+	// Standing is Harmless, and lasts for the whole run. Examples are an outside service that fails, and a row that SQL rejects.
+	// It has no region, and does not make a period count as one under a fault.
+	Standing Kind = "standing"
 	// Overload must move no slot, and excuses late answers. It has no region.
 	Overload Kind = "overload"
 	// Moved is an operator's failover or drain of a region that may still work.
@@ -52,6 +55,8 @@ type Fault struct {
 }
 
 func (f Fault) isActive(at time.Duration) bool { return f.From <= at && at < f.Until }
+
+func (f Fault) isHarmless() bool { return f.Kind == Harmless || f.Kind == Standing }
 
 // disables reports whether the region cannot be expected to serve while the fault lasts.
 func (f Fault) disables(region string) bool {
@@ -88,7 +93,7 @@ func (f Fault) bound() time.Duration {
 		return stoppedBound
 	case f.Kind == Broken, f.Kind == Link:
 		return brokenBound
-	case f.Kind == Harmless:
+	case f.isHarmless():
 		return 0
 	}
 	return downBound
@@ -111,7 +116,7 @@ func (s Schedule) MostMoves() (moves int) {
 	const perChange = 2
 	for _, f := range s.Faults {
 		switch {
-		case f.Kind == Harmless, f.Kind == Overload:
+		case f.isHarmless(), f.Kind == Overload:
 		case f.Until == Forever:
 			moves += perChange
 		default:

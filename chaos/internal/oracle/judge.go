@@ -28,7 +28,7 @@ const (
 type Verdict struct {
 	// Judged periods were served, or are in Violations. Inconclusive ones had too few requests.
 	Judged, Inconclusive int
-	// UnderFault counts the judged periods in which a fault lasted.
+	// UnderFault counts the judged periods in which a fault lasted that is not Standing.
 	UnderFault int
 	// Excepted counts the periods that were not served, and had an exception.
 	Excepted   map[Exception]int
@@ -45,7 +45,7 @@ func (s Schedule) Judge(requests []Request, end, limit time.Duration) Verdict {
 			verdict.Excepted[d.Exception]++
 		case isConclusive:
 			verdict.Judged++
-			if len(s.active(d.From)) > 0 {
+			if slices.ContainsFunc(s.active(d.From), func(f Fault) bool { return f.Kind != Standing }) {
 				verdict.UnderFault++
 			}
 			verdict.Violations = append(verdict.Violations, failures...)

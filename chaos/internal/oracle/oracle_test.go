@@ -114,3 +114,18 @@ func TestResumption(t *testing.T) {
 		}
 	}
 }
+
+func TestAStandingFaultChangesNoVerdict(t *testing.T) {
+	outages := []Fault{{Kind: LostDisks, Region: "east", From: 50 * s, Until: 100 * s}, {Kind: Down, Region: "west", From: 200 * s, Until: Forever}}
+	plain, standing := schedule(outages...), schedule(append(outages, Fault{Kind: Standing, Until: Forever})...)
+	var unanswered []Request
+	for n := range 300 {
+		unanswered = append(unanswered, Request{"payment", time.Duration(n) * s, Forever})
+	}
+	if got, want := standing.Judge(unanswered, 300*s, s), plain.Judge(unanswered, 300*s, s); !reflect.DeepEqual(got, want) || len(want.Violations) == 0 {
+		t.Errorf("got %+v, want %+v", got, want)
+	}
+	if got, want := standing.MostMoves(), plain.MostMoves(); got != want {
+		t.Errorf("it allows %d moves, want %d", got, want)
+	}
+}

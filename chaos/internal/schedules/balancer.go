@@ -3,6 +3,7 @@ package schedules
 import (
 	"context"
 	"net/http"
+	"sync/atomic"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/chaos/internal/bench"
@@ -12,6 +13,7 @@ import (
 
 // startHealthChecks polls each region's /region/ready once a second.
 func (p *player) startHealthChecks(ctx context.Context) (stop func()) {
+	p.unreadyChecks = make([]atomic.Int64, len(p.shops))
 	var checks []func(context.Context)
 	for region := range p.shops {
 		checks = append(checks, func(ctx context.Context) {
@@ -19,7 +21,11 @@ func (p *player) startHealthChecks(ctx context.Context) (stop func()) {
 				limited, cancel := context.WithTimeout(ctx, 2*time.Second)
 				status, _, err := p.roundTrip(limited, p.adminURL(region, "/region/ready"), nil, nil)
 				cancel()
-				p.unready.Store(region, err != nil || status != http.StatusOK)
+				isUnready := err != nil || status != http.StatusOK
+				p.unready.Store(region, isUnready)
+				if isUnready {
+					p.unreadyChecks[region].Add(1)
+				}
 			}
 		})
 	}

@@ -91,7 +91,8 @@ func (f Fault) components() []string {
 type headline struct {
 	Summary  string
 	Critical bool
-	Part     struct{ Kind, Region, From string }
+	Part     struct{ Kind, Region, From, Name string }
+	CausedBy string `json:"caused_by"`
 }
 
 // assignsBlame is false for a warning about a symptom, which may remain from an earlier fault.
@@ -108,6 +109,16 @@ func (f Fault) explains(h headline) bool {
 	})
 }
 
+// headlineBeside returns the first cause that is in none of the standing faults' parts, so that those hide no wrong blame.
+func headlineBeside(standing []string, issues []headline) (_ headline, exists bool) {
+	for _, h := range issues {
+		if h.CausedBy == "" && !slices.Contains(standing, h.Part.Name) {
+			return h, true
+		}
+	}
+	return headline{}, false
+}
+
 // headlineLimit is for how long status may lead with a symptom whose cause it has not found yet.
 const headlineLimit = 30 * time.Second
 
@@ -118,10 +129,13 @@ func (p *player) requireHeadline(ctx context.Context) error {
 		if err := p.decode(ctx, &regions, "region", "status"); err != nil {
 			return fmt.Errorf("read the status: %w", err)
 		}
-		if len(regions) == 0 || len(regions[0].Issues) == 0 {
+		if len(regions) == 0 {
 			return nil
 		}
-		h := regions[0].Issues[0]
+		h, exists := headlineBeside(p.standingNames(), regions[0].Issues)
+		if !exists {
+			return nil
+		}
 		p.say("the headline blames %v: %.120s", h.Part, h.Summary)
 		return need(!h.assignsBlame() || p.outcome.Fault.explains(h), "it blames %+v: %s", h.Part, h.Summary)
 	}); err != nil {

@@ -88,7 +88,7 @@ func (p *player) compare(ctx context.Context) (money check.Result, _ error) {
 		return money, err
 	}
 	return money, p.await(ctx, "the regions are equal", func() error {
-		return errors.Join(p.command(ctx, "region", "verify"), p.verifyDrift(ctx))
+		return errors.Join(p.verifyRegions(ctx), p.verifyDrift(ctx))
 	})
 }
 
@@ -97,12 +97,18 @@ func (p *player) verifyDrift(ctx context.Context) error {
 	if p.keepFinished > 0 { // The scan must stay within the retention.
 		args = append(args, "--since", (p.keepFinished * 4 / 5).String())
 	}
+	if p.hasStanding(deadParticipant) {
+		args = append(args, "--exclude-participant", retired)
+	}
 	return p.command(ctx, args...)
 }
 
 var scanFinished = regexp.MustCompile(`(?m)^lockstep_drift_scan_finished_timestamp_seconds\S* (\S+)`)
 
 func (p *player) scannedSince(ctx context.Context, since time.Time) error {
+	if p.hasStanding(deadParticipant) {
+		return p.scannedRestSince(ctx, since)
+	}
 	for region := range p.shops {
 		_, metrics, err := p.roundTrip(ctx, p.adminURL(region, "/metrics"), nil, nil)
 		if err != nil {

@@ -56,12 +56,20 @@ func (p *player) deploy(ctx context.Context) (err error) {
 		return err
 	}
 	if p.hasEvent(unusedOutage) {
-		if err := p.startUnusedParticipant(ctx); err != nil {
+		if p.unused, err = p.startSidecars(ctx, "unused"); err != nil {
 			return err
 		}
 	}
-	if err := p.openAccounts(ctx); err != nil || p.RoundTripMillis == 0 {
+	if err := p.openAccounts(ctx); err != nil {
 		return err
+	}
+	if len(p.Standing) > 0 {
+		if err := p.startStanding(ctx); err != nil {
+			return fmt.Errorf("start the standing faults: %w", err)
+		}
+	}
+	if p.RoundTripMillis == 0 {
+		return nil
 	}
 	return p.d.SeparateSites(time.Duration(p.RoundTripMillis) * time.Millisecond)
 }

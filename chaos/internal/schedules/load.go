@@ -70,10 +70,13 @@ func (p *player) everyRoutePays(ctx context.Context) error {
 
 // startClients gives each pair of regions its own clients, so a fault that blocks some of them leaves the others paying.
 func (p *player) startClients(ctx context.Context) (stop func()) {
-	if rate := p.openRate(); rate > 0 {
-		return startAll(ctx, []func(context.Context){func(ctx context.Context) { p.offer(ctx, rate, InFlightSeconds*rate) }})
-	}
 	var each []func(context.Context)
+	if p.hasCustomers() {
+		each = append(each, p.sendTransfers)
+	}
+	if rate := p.openRate(); rate > 0 {
+		return startAll(ctx, append(each, func(ctx context.Context) { p.offer(ctx, rate, InFlightSeconds*rate) }))
+	}
 	all := p.d.All()
 	perRoute := 12 / (len(all) * len(all))
 	if p.Survives() { // More would saturate two cores, and the rejoin would take minutes.

@@ -83,10 +83,13 @@ type player struct {
 	public   sync.Map // the services' public addresses, by their private ones
 	owners   atomic.Pointer[slot.Map]
 	// unready says, by index, whether a region has failed its latest health check.
-	unready      sync.Map
-	keepFinished time.Duration
-	// unused has, by region, the processes of a participant that no request uses.
-	unused map[string]*proc.Node
+	unready sync.Map
+	// unreadyChecks counts, by index, the health checks that a region has failed.
+	unreadyChecks []atomic.Int64
+	keepFinished  time.Duration
+	// unused has, by index, the processes of a participant that no request uses.
+	unused   []*proc.Node
+	standing standingParts
 	// cycle is the business day that payouts settle, and zone is its time zone.
 	cycle, zone string
 	// payoutRounds is the number of scenarios that have had payouts.
@@ -174,7 +177,7 @@ func (p *player) playScenarios(ctx context.Context, report func(Outcome)) error 
 		p.recorder.Reset()
 		began := time.Now()
 		p.counts = map[string]int64{}
-		p.service = &serviceLog{began: began}
+		p.service = &serviceLog{began: began, faults: p.describeStanding()}
 		p.closing = map[string]map[string]int64{}
 		p.outcome = Outcome{Fault: f, Counts: p.counts}
 		p.outcome.Err = p.scenario(ctx, f, i == len(p.Scenarios)-1)
@@ -263,6 +266,9 @@ func (p *player) committed() string {
 	names := []string{paid, refunded, countOf(deposit), countOf(withdrawal)}
 	if p.AllRequests {
 		names = append(names, countOf(reversal), countOf(topUp), countOf(bill), countOf(cardSale), countOf(payout))
+	}
+	if p.hasCustomers() {
+		names = append(names, countOf(customerTransfer))
 	}
 	if p.Survives() {
 		names = append(names, countOf(accountOpening))

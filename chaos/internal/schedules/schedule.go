@@ -100,6 +100,8 @@ type Schedule struct {
 	RoundTripMillis int `json:"round_trip_ms,omitempty"`
 	// ClientWaitSeconds is how long the clients ask the payment service to wait for a decision. It defaults to defaultClientWait.
 	ClientWaitSeconds int `json:"client_wait_s,omitempty"`
+	// Standing has those of standingFaults that last from the start of the deployment to its end.
+	Standing []string `json:"standing,omitempty"`
 	// Brief leaves the handover, the payment service and most requests out of a schedule on Setup.Wallets.
 	Brief bool `json:"-"`
 }
@@ -204,7 +206,7 @@ func (s Schedule) validate() error {
 			return fmt.Errorf("%s: a region with a standby cannot have %s", f, fullDisk)
 		}
 	}
-	if err := s.validateSurvival(); err != nil {
+	if err := cmp.Or(s.validateSurvival(), s.validateStanding()); err != nil {
 		return err
 	}
 	return validateFaults(s.Scenarios, regionNames[:s.Regions], slices.Concat(degradations, outages, routineWork, operations, disasters, []string{drift, survive}))

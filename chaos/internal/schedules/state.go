@@ -24,6 +24,9 @@ func (p *player) addBalances(ctx context.Context, region int, into map[string]in
 	if p.hasService() {
 		err = errors.Join(err, p.addShopBalances(ctx, region, into))
 	}
+	if p.hasCustomers() {
+		err = errors.Join(err, p.addCustomerBalances(ctx, region, into))
+	}
 	return err
 }
 
@@ -54,11 +57,17 @@ func (p *player) adminURL(region int, path string) string {
 	return "http://" + p.d.All()[region].Admin[0] + path
 }
 
-// finished fails while a region has an unfinished transaction.
+// finished fails while a region has an unfinished transaction, other than one that waits for the failing outside service.
 func (p *player) finished(ctx context.Context) error {
+	query := "status=prepared&status=running&status=aborting"
+	if !p.hasStanding(outsideService) {
+		query += "&status=committing"
+	} else if err := p.onlyMessagesWait(ctx); err != nil {
+		return err
+	}
 	for i, region := range p.d.All() {
 		var list struct{ Transactions []json.RawMessage }
-		if err := p.call(ctx, p.adminURL(i, "/v1/transactions?status=prepared&status=running&status=committing&status=aborting"), nil, nil, &list); err != nil {
+		if err := p.call(ctx, p.adminURL(i, "/v1/transactions?"+query), nil, nil, &list); err != nil {
 			return err
 		}
 		if len(list.Transactions) > 0 {

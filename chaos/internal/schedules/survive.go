@@ -39,7 +39,7 @@ func (p *player) survive(ctx context.Context, f Fault, stopClients func()) error
 			p.judgeService(why, cpu)
 		}
 	}()
-	for _, step := range []func(context.Context) error{u.warmUp, u.playOutage, p.everyRoutePays, p.countSteps} {
+	for _, step := range []func(context.Context) error{u.warmUp, u.playOutage, p.everyRoutePays, p.requireStanding, p.countSteps} {
 		if err := step(ctx); err != nil {
 			return err
 		}
@@ -87,7 +87,8 @@ func (u *unattended) strike(ctx context.Context, o outage) error {
 		return err
 	}
 	if len(u.shops)-max(1, len(o.failed)) == 1 {
-		if err := u.awaitRegions(ctx, "status says that a further loss is not survived", func(r regionStatus) bool { return !r.Survival.Survives }); err != nil {
+		isUnprotected := func(r regionStatus) bool { return !r.Survival.Survives && !r.Survival.Partly }
+		if err := u.awaitRegions(ctx, "status says that a further loss is not survived", isUnprotected); err != nil {
 			return err
 		}
 	}
@@ -162,7 +163,7 @@ func (u *unattended) rejoin(ctx context.Context, heal func() error) error {
 	u.outcome.Measures.Rejoin = max(u.outcome.Measures.Rejoin, time.Since(healed))
 	u.effect("every region was current %.1f s after the return", time.Since(healed).Seconds())
 	u.meter.watchWaits(true)
-	if u.Rate > 0 && u.out != "" {
+	if u.Rate > 0 && u.out != "" && !u.hasStanding(deadParticipant) {
 		if err := u.measureFailback(ctx); err != nil {
 			return err
 		}

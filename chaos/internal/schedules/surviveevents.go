@@ -3,18 +3,13 @@ package schedules
 import (
 	"context"
 	"errors"
-	"fmt"
-	"os"
-	"path/filepath"
 	"runtime"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/chaos/internal/bench"
 	"github.com/lockstep-tx/lockstep/chaos/netproxy"
 	"github.com/lockstep-tx/lockstep/chaos/proc"
-	"github.com/lockstep-tx/lockstep/deploy/local"
 )
 
 // This file starts and ends the events of a timeline.
@@ -49,7 +44,7 @@ func (u *unattended) planEvent(ctx context.Context, e Event, isAlone bool) (outa
 	case rolledBackEvent:
 		return u.planRollback(ctx, region)
 	case unusedOutage:
-		node := u.unused[e.Region]
+		node := u.unused[u.indexOf(e.Region)]
 		return outage{fail: func() error { node.Kill(); return nil }, heal: func() error { return node.Start(ctx) }}, nil
 	case kafkaOutage:
 		return outage{fail: func() error { killBrokers(region); return nil }, heal: onEach(brokersOf(region), func(n *proc.Node) error { return n.Start(ctx) })}, nil
@@ -139,31 +134,4 @@ func (u *unattended) planRollback(ctx context.Context, region *proc.Region) (out
 	return outage{heal: nothing, fail: func() error {
 		return errors.Join(region.Database.Kill(), standby.Promote(ctx), region.UseDatabase(standby))
 	}}, nil
-}
-
-// startUnusedParticipant registers a sidecar in every region. No request uses it.
-func (p *player) startUnusedParticipant(ctx context.Context) error {
-	addrs, err := local.FreeAddrs(p.Regions)
-	if err != nil {
-		return err
-	}
-	file := filepath.Join(p.Dir, "unused.yaml")
-	if err := os.WriteFile(file, []byte(proc.WalletFile), 0o600); err != nil {
-		return err
-	}
-	var endpoints []string
-	p.unused = map[string]*proc.Node{}
-	for i, region := range p.d.All() {
-		name := "unused-" + region.Name
-		command := local.Participants("sidecar", "sqlite:"+filepath.Join(p.Dir, name+".db"), addrs[i])
-		command.Args = append(command.Args, "--config", file, "--create-tables")
-		node := p.d.Node(name, command)
-		p.unused[region.Name] = node
-		p.closers = append(p.closers, node.Close)
-		if err := node.Start(ctx); err != nil {
-			return err
-		}
-		endpoints = append(endpoints, fmt.Sprintf("%s=http://%s", region.Name, addrs[i]))
-	}
-	return p.command(ctx, "participant", "set", "unused", "--placement", "replicated", "--account-field", "account", "--endpoint", strings.Join(endpoints, ","))
 }

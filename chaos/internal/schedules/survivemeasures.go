@@ -24,6 +24,8 @@ type Measures struct {
 	Rejoin time.Duration
 	// Move is the time that a drain or a failback took for all of a region's slots.
 	Move time.Duration
+	// Lag is the time from the answer to a payment until every region had posted it, while Kafka was down.
+	Lag  time.Duration
 	Load LoadMeasures
 }
 

@@ -83,12 +83,27 @@ func OneOutage(seed uint64, outage, region, to string) Schedule {
 
 // DrawSurvival returns a seed's schedule: on two regions if the seed is even, and otherwise on three.
 // It has a scripted outage, a named timeline and a random timeline. Consecutive seeds take turns through the first two.
+// Most schedules also have standing faults.
 func DrawSurvival(seed uint64) Schedule {
+	s := drawSurvival(seed, func(Fault) bool { return false })
+	s.Standing = s.drawStanding()
+	return s
+}
+
+// DrawStanding is DrawSurvival with every standing fault. It leaves out the scenarios that a dead participant rules out.
+func DrawStanding(seed uint64) Schedule {
+	s := drawSurvival(seed, Fault.needsPlannedMove)
+	s.Standing = slices.Clone(standingFaults)
+	return s
+}
+
+func drawSurvival(seed uint64, isRuledOut func(Fault) bool) Schedule {
 	// scriptedFor lets the oracle judge a scripted outage while it lasts.
 	const scriptedFor = 45
 	random, regions := rand.New(rand.NewPCG(seed, 0)), 2+int(seed%2)
 	choices := slices.DeleteFunc(slices.Clone(drawnOutages), func(outage string) bool { return !worksWith(outage, regions) })
 	inTurn := func(outages []string) string { // The offset keeps neighbouring seeds from drawing the same outage.
+		outages = slices.DeleteFunc(slices.Clone(outages), func(outage string) bool { return isRuledOut(Fault{Outage: outage}) })
 		return outages[(seed/2+seed%2*uint64(len(outages)/2))%uint64(len(outages))]
 	}
 	order := random.Perm(regions)
@@ -99,7 +114,11 @@ func DrawSurvival(seed uint64) Schedule {
 		s.Scenarios[0].Seconds = scriptedFor
 	}
 	s.Scenarios = append(s.Scenarios, Fault{Kind: survive, Region: second, To: first, Outage: inTurn(drawnTimelines)})
-	s.Scenarios = append(s.Scenarios, drawTimeline(random, first, second))
+	timeline := drawTimeline(random, first, second)
+	for isRuledOut(timeline) {
+		timeline = drawTimeline(random, first, second)
+	}
+	s.Scenarios = append(s.Scenarios, timeline)
 	return s
 }
 

@@ -31,6 +31,7 @@ type regionStatus struct {
 	Slots    map[slot.Status]int
 	Survival struct {
 		Survives bool
+		Partly   bool
 		Why      string
 		Problems []string
 	}
@@ -87,13 +88,13 @@ func (p *player) awaitProtected(ctx context.Context) error {
 		return err
 	}
 	if _, err := p.awaitArbiter(ctx, "each region is current, and has its slots unless it has relapsed", func(s proc.Survival) bool {
-		return s.IsSettled() && !slices.ContainsFunc(p.d.All(), func(r *proc.Region) bool {
+		return p.isSettled(s) && !slices.ContainsFunc(p.d.All(), func(r *proc.Region) bool {
 			return !s.Regions[r.Name].Displaced && s.Active[r.Name] < p.initialSlots(r.Name)
 		})
 	}); err != nil {
 		return err
 	}
-	return p.awaitRegions(ctx, "status says that the deployment survives a region", func(r regionStatus) bool { return r.Survival.Survives })
+	return p.awaitRegions(ctx, "status says that the deployment survives a region, and excepts exactly the standing faults", p.isProtected)
 }
 
 // countSteps adds the steps since its previous call to the scenario's counts.

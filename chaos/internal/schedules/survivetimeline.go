@@ -72,7 +72,11 @@ func (u *unattended) playTimeline(ctx context.Context) error {
 		}
 		previous = c.at
 	}
-	if err := bench.Sleep(ctx, cmp.Or(time.Duration(u.Seconds)*time.Second, judgedAfter)); err != nil {
+	last := bench.Sleep
+	if u.stopsOnlyKafka() {
+		last = u.lastWithoutKafka
+	}
+	if err := last(ctx, cmp.Or(time.Duration(u.Seconds)*time.Second, judgedAfter)); err != nil {
 		return err
 	}
 	if u.Rate > 0 && u.Outage != busyOutage {

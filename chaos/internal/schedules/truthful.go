@@ -33,7 +33,7 @@ func (p *player) watchStatus(ctx context.Context, load func() error) (summary st
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		return p.watched
-	})
+	}, p.standingNames()...)
 	err := load()
 	summary, violation := p.status.Stop()
 	if violation != nil && !errors.Is(err, violation) {

@@ -3,10 +3,6 @@ package schedules
 import (
 	"context"
 	"slices"
-	"time"
-
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/backoff"
 
 	"github.com/lockstep-tx/lockstep/chaos/tap"
 	"github.com/lockstep-tx/lockstep/coordinator/api/client"
@@ -22,10 +18,9 @@ func (s Schedule) hasService() bool {
 }
 
 func (p *player) joinWallets(ctx context.Context) (err error) {
-	reconnect := grpc.WithConnectParams(grpc.ConnectParams{Backoff: backoff.Config{BaseDelay: 100 * time.Millisecond, Multiplier: 1, MaxDelay: time.Second}, MinConnectTimeout: answerLimit})
 	for i, region := range p.d.Regions {
 		region.Tap.Set(tap.Rules{Batch: true})
-		if p.native[i], err = client.Dial(region.GRPC[0], client.WithDialOptions(reconnect)); err != nil {
+		if p.native[i], err = client.Dial(region.GRPC[0], promptReconnect); err != nil {
 			return err
 		}
 		p.closers = append(p.closers, p.native[i].Close)

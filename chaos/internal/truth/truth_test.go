@@ -69,3 +69,12 @@ func TestWhatCountsAsGreen(t *testing.T) {
 		t.Error("a status that fails is green")
 	}
 }
+
+func TestAStandingFaultNamesNoCauseOfFailures(t *testing.T) {
+	const dead = `{"summary":"dead","critical":true,"part":{"name":"retired"}}`
+	for issues, want := range map[string]string{dead: "", dead + `,{"summary":"link","critical":true}`: "link"} {
+		if got := problemIn(`[{"state":"up","issues":[`+issues+`]}]`, nil, "retired"); got != want {
+			t.Errorf("%s: got %q, want %q", issues, got, want)
+		}
+	}
+}

@@ -26,6 +26,7 @@ const (
 type Watcher struct {
 	deployment *proc.Deployment
 	count      func() Counts
+	standing   []string
 	began      time.Time
 	stop       func()
 
@@ -37,9 +38,10 @@ type Watcher struct {
 }
 
 // Watch starts a Watcher. It makes one call of count at a time.
-func Watch(ctx context.Context, d *proc.Deployment, count func() Counts) *Watcher {
+// standing names the parts that fail throughout and that no request needs. Status counts as green if it blames only those.
+func Watch(ctx context.Context, d *proc.Deployment, count func() Counts, standing ...string) *Watcher {
 	ctx, cancel := context.WithCancel(ctx)
-	w := &Watcher{deployment: d, count: count, began: time.Now(), samples: []sample{{Counts: count()}}}
+	w := &Watcher{deployment: d, count: count, standing: standing, began: time.Now(), samples: []sample{{Counts: count()}}}
 	var running sync.WaitGroup
 	running.Go(func() {
 		for bench.Sleep(ctx, sampleEvery) == nil {
@@ -62,7 +64,8 @@ func (w *Watcher) observe(ctx context.Context, alwaysRead bool) sample {
 	if alwaysRead || s.at >= w.restUntil && failing(w.samples) {
 		ctx, cancel := context.WithTimeout(ctx, namingLimit)
 		defer cancel()
-		s.problem = problemIn(w.deployment.Tool(ctx, "region", "status", "-o", "json", "--context", w.deployment.OperatorFile()))
+		output, err := w.deployment.Tool(ctx, "region", "status", "-o", "json", "--context", w.deployment.OperatorFile())
+		s.problem = problemIn(output, err, w.standing...)
 		if s.green = s.problem == ""; !s.green {
 			w.restUntil = time.Since(w.began) + namedRest
 		}
@@ -107,10 +110,11 @@ func (w *Watcher) Stop() (summary string, violation error) {
 }
 
 // problemIn returns what the output of region status names as a cause of failures, or "" if it is green.
-func problemIn(output string, failure error) string {
+func problemIn(output string, failure error, standing ...string) string {
 	type issue struct {
 		Summary  string
 		Critical bool
+		Part     struct{ Name string }
 	}
 	var regions []struct {
 		Region, State string
@@ -120,8 +124,9 @@ func problemIn(output string, failure error) string {
 	if err := errors.Join(failure, json.NewDecoder(strings.NewReader(output)).Decode(&regions)); err != nil || len(regions) == 0 {
 		return fmt.Sprint("no status: ", err)
 	}
+	namesCause := func(i issue) bool { return i.Critical && !slices.Contains(standing, i.Part.Name) }
 	for _, r := range regions {
-		if i := slices.IndexFunc(r.Issues, func(i issue) bool { return i.Critical }); i >= 0 {
+		if i := slices.IndexFunc(r.Issues, namesCause); i >= 0 {
 			return r.Issues[i].Summary
 		}
 		// Operators keep traffic away from such a region, so it is no critical issue. The suite's clients still call it.
