@@ -16,6 +16,7 @@ import (
 	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/protocol"
 	"github.com/lockstep-tx/lockstep/region/registry"
+	"github.com/lockstep-tx/lockstep/region/slot"
 	"github.com/lockstep-tx/lockstep/region/survival"
 )
 
@@ -24,6 +25,8 @@ import (
 // A page is delivered to every region that is not out, between two readings of the same roster. A region that was out becomes
 // joining after the second reading, so the copy that admits it has the page. Earlier deliveries do not count, because their receiver
 // may have lost its disks since.
+//
+// A region that is out can commit until it has lost its last slot. Only openings are confirmed until then, because it would ignore a freeze.
 
 var errRosterChanged = errors.New("the roster has changed")
 
@@ -130,7 +133,10 @@ func (p *Place) confirmPages(ctx context.Context, part *registry.Participant, ro
 		var all confirmation
 		err = p.underRoster(ctx, revision, func(ctx context.Context) error {
 			var err error
-			if all, err = p.deliverDurably(ctx, part, receivers, page); err != nil || !roster.AnyCovered() {
+			if all, err = p.deliverDurably(ctx, part, receivers, page); err != nil {
+				return err
+			}
+			if all.Delivered, err = p.withoutPrematureChanges(ctx, roster, all.Delivered); err != nil || !roster.AnyCovered() {
 				return err
 			}
 			accepted := slices.DeleteFunc(slices.Clone(all.Delivered), func(d definition) bool { return slices.Contains(all.Refused, d.Account) })
@@ -149,6 +155,24 @@ func (p *Place) confirmPages(ctx context.Context, part *registry.Participant, ro
 			query.Set("bulk", "true")
 		}
 	}
+}
+
+// withoutPrematureChanges returns only the openings while a region that is out has a slot, or is getting one. The rest stay in the outbox.
+func (p *Place) withoutPrematureChanges(ctx context.Context, roster survival.Roster, delivered []definition) ([]definition, error) {
+	isChange := func(d definition) bool { return d.Revision > 1 }
+	if !slices.ContainsFunc(delivered, isChange) || !slices.ContainsFunc(p.Deployment().Regions, roster.IsOut) {
+		return delivered, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, confirmTimeout)
+	defer cancel()
+	owners, err := p.cfg.Arbiter.Owners(ctx)
+	if err != nil {
+		return nil, fmt.Errorf("read whether a region that is out still has slots: %w", err)
+	}
+	if !slices.ContainsFunc(owners[:], func(o slot.Owner) bool { return roster.IsOut(o.Region) || o.To != "" && roster.IsOut(o.To) }) {
+		return delivered, nil
+	}
+	return slices.DeleteFunc(delivered, isChange), nil
 }
 
 // deliverDurably is deliverToAll, after which the arbiter notices a database that lacks the page.
