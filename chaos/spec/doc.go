@@ -5,7 +5,8 @@
 // find what comes of it; a rule that it cannot find the want of stands in the test as such. The code is not what is
 // searched here: package search does that, within one region. The model's source is DESIGN, sections 3, 4 and 7; ADR 9.
 //
-// survive.pml models lockstep serve --survive region. Each of its mutants must violate a named property.
+// survive.pml models lockstep serve --survive region, and each model that includes common.pml one of its parts. Each mutant must
+// violate a named property.
 //
 // The test needs Spin and a C compiler, which make test-servers installs; -spec.all searches the larger worlds too (minutes, 1 GiB).
 package spec

@@ -10,6 +10,7 @@
  * ENTER starts outside the mode. CLIENT or MESSAGE changes transaction 1. DEFINE adds an opening or freeze. RESTART adds database restarts.
  * COVER adds covered and trimmed regions, kept definitions and trim marks. Without it, only a current region is promoted.
  * ROLLBACK adds COVER and one restart on an old journal, which FAULTS does not count. With NO_RESTART, a takeover continues on that journal.
+ * DEMAND_SHARED also demands service from a covered region whose database has restarted while both regions own slots.
  * MUTANT breaks one rule. It changes steps only; no property mentions it. MAY_STALL searches past a stall, for worse outcomes.
  */
 #ifndef FAULTS
@@ -56,7 +57,7 @@ mtype = {
 	ONE_SLOT_PROOF, TRUST_FLAGS, PROMOTE_EARLY, TRUST_CLIENT, ACK_UNDELIVERED, PROMOTE_OUT, BLIND_ROSTER, TRUST_RESTORED,
 	AWAIT_HEALTHY, NO_ROW, ABORT_MESSAGE, TRIM_AT_ONCE, ADMIT_BY_HEADS, ADMIT_AT_ONCE, PROTECT_BY_HEADS, FORGET_CLIENT_HOLD,
 	CACHED_READ, NO_EPOCH, TRUST_DISKS, ACK_AT_OLD_HOME, PROMOTE_TRIMMED, KEEP_NOTHING, IGNORE_MARKS, BLIND_MARKS, TRIM_WHILE_OUT,
-	SEAL_BELOW_MARKS, UNCOVER_AT_ONCE, SEED_COVERED, SKIP_JOINING, TRIM_JOINING
+	SEAL_BELOW_MARKS, UNCOVER_AT_ONCE, SEED_COVERED, SKIP_JOINING, TRIM_JOINING, AWAIT_OWNERS
 };
 #define BROKEN(rule) (MUTANT == rule)
 
@@ -139,7 +140,12 @@ inline invariants() {
 #define SURVIVES(r) (phase == ON && strict == 3 && roster[r] == CURRENT && RUNS(r))
 #if COVER
 /* The roster can only add to this demand. If it could excuse a region, ending a cover early would excuse the outage. */
-#define IS_ABLE(r) (RUNS(r) && !excused[r] && !BEING_TAKEN(r))
+#ifdef DEMAND_SHARED
+#define AWAITS_CONSENT(r) 0
+#else
+#define AWAITS_CONSENT(r) (restarted[r] && OWNS(0) && OWNS(1))
+#endif
+#define IS_ABLE(r) (RUNS(r) && !excused[r] && !BEING_TAKEN(r) && !AWAITS_CONSENT(r))
 #define MUST_SERVE(r) ((IS_ABLE(r) || SURVIVES(r)) && WITHIN(marks & forgotten[r], journal[r]))
 #else
 #define MUST_SERVE(r) SURVIVES(r)
@@ -347,8 +353,8 @@ inline inRegion(r, o) {
 #endif
 		roster[o] = CURRENT; revise() }
 #if RESTART && COVER
-	:: d_step { /* A restarted database awaits each region that owns a slot. */
-		RUNS(r) && restarted[r] && (RUNS(o) || !OWNS(o)) -> restarted[r] = 0 }
+	:: d_step { /* A restarted database awaits a silent region only if both own slots. checkpoint.pml has the reasons. */
+		RUNS(r) && restarted[r] && (RUNS(o) || !OWNS(o) || !OWNS(r) && !BROKEN(AWAIT_OWNERS)) -> restarted[r] = 0 }
 #elif RESTART
 	:: d_step { RUNS(r) && restarted[r] && (RUNS(o) || IS_OUT(o)) -> restarted[r] = 0 }
 #endif

@@ -4,6 +4,10 @@ package spec
 
 import "testing"
 
+func mutant(name, define, violates string) world {
+	return world{name: name, define: define, violates: violates, quick: true}
+}
+
 func TestSurvivingARegionHolds(t *testing.T) {
 	searchAll(t, "survive.pml", []world{
 		{name: "two debits", define: "CLIENT", quick: true},
@@ -12,6 +16,7 @@ func TestSurvivingARegionHolds(t *testing.T) {
 		{name: "entering, leaving and restoring", define: "ENTER DEFINE TXS=2 FAULTS=2", quick: true},
 		{name: "no livelock", define: "TXS=2 FAULTS=2", live: true, quick: true},
 		{name: "a covered region and a definition", define: "COVER DEFINE TXS=0 FAULTS=3", quick: true},
+		{name: "a covered region's database restarts", define: "COVER RESTART TXS=0 FAULTS=3", quick: true},
 		{name: "an old journal and a second loss", define: "ROLLBACK TXS=1 FAULTS=2", quick: true},
 		{name: "a journal is rolled back during a takeover", define: "ROLLBACK NO_RESTART TXS=1", quick: true},
 		{name: "no livelock with an old journal", define: "ROLLBACK TXS=2 FAULTS=2", live: true, quick: true},
@@ -28,14 +33,11 @@ func TestSurvivingARegionHolds(t *testing.T) {
 // These worlds break no rule. Each has a fault that the protocol does not survive.
 func TestEachLimitOfSurvivalViolatesAProperty(t *testing.T) {
 	searchAll(t, "survive.pml", []world{
-		{name: "a covered region's database restarts", define: "COVER RESTART TXS=0 FAULTS=3", violates: "resumes", quick: true},
+		{name: "a covered region with slots restarts its database", define: "DEMAND_SHARED COVER RESTART TXS=0 FAULTS=3", violates: "resumes", quick: true},
 	})
 }
 
 func TestEachBrokenRuleOfSurvivalViolatesAProperty(t *testing.T) {
-	mutant := func(name, define, violates string) world {
-		return world{name: name, define: define, violates: violates, quick: true}
-	}
 	searchAll(t, "survive.pml", []world{
 		mutant("the proof covers only the account's slot", "MUTANT=ONE_SLOT_PROOF MAY_STALL ENTER TXS=2", "durable|fresh"),
 		mutant("the proof trusts flags", "MUTANT=TRUST_FLAGS ENTER TXS=1", "durable"),
@@ -64,6 +66,7 @@ func TestEachBrokenRuleOfSurvivalViolatesAProperty(t *testing.T) {
 		mutant("the cover lasts through a seed", "MUTANT=SEED_COVERED COVER DEFINE TXS=0 FAULTS=2", "defined"),
 		mutant("a covered region is admitted without joining", "MUTANT=SKIP_JOINING MAY_STALL COVER DEFINE TXS=0", "defined"),
 		mutant("decisions are removed without a joining region", "MUTANT=TRIM_JOINING COVER TXS=1 FAULTS=2", "resumes"),
+		mutant("a restarted database awaits every owner", "MUTANT=AWAIT_OWNERS COVER RESTART TXS=0 FAULTS=3", "resumes"),
 		mutant("a slot is sealed below its mark", "MUTANT=SEAL_BELOW_MARKS ROLLBACK NO_RESTART TXS=1", "durable"),
 		mutant("the marks are not checked", "MUTANT=IGNORE_MARKS ROLLBACK TXS=1", "durable"),
 		mutant("the marks are raised without comparing the roster", "MUTANT=BLIND_MARKS ROLLBACK TXS=1", "durable"),
