@@ -120,7 +120,7 @@ func (u Unattended) work(ctx context.Context, action survival.Action, owners *sl
 		if err := u.s.Arbiter.ResetTrimMarks(ctx); err != nil {
 			return err
 		}
-		return u.catchUp(ctx, u.s.File.Names()...)
+		return u.catchUpAll(ctx)
 	case survival.Promote:
 		return u.hooks.CheckpointedIn(ctx, u.self, func() error { return u.hooks.Prepare(ctx, action.Kind, owners) })
 	case survival.Admit:
@@ -133,6 +133,18 @@ func (u Unattended) work(ctx context.Context, action survival.Action, owners *sl
 		return u.rejoin(ctx, action)
 	}
 	return nil
+}
+
+// catchUpAll gives every region the others' definitions. No journal has those, so a checkpoint of each region must follow.
+// Otherwise a snapshot from just before the protection could serve without a freeze.
+func (u Unattended) catchUpAll(ctx context.Context) error {
+	regions := u.s.File.Names()
+	work := func() error { return u.catchUp(ctx, regions...) }
+	for _, region := range regions {
+		inner := work
+		work = func() error { return u.hooks.CheckpointedIn(ctx, region, inner) }
+	}
+	return work()
 }
 
 func (u Unattended) setAside(ctx context.Context, action survival.Action, row arbiter.In) error {
