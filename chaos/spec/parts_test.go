@@ -42,7 +42,6 @@ func TestADatabaseThatIsSetAsideCatchesUpAlone(t *testing.T) {
 func TestReadsAndTriesSeeEveryAcknowledgedCommit(t *testing.T) {
 	searchAll(t, "reads.pml", []world{
 		{name: "two credits and a failover", live: true, quick: true},
-		{name: "limit: a promoted replica rejects a posting", define: "UNAPPLIED", violates: "fresh", quick: true},
 
 		mutant("only the local confirms are sent", "MUTANT=FLUSH_LOCALLY", "fresh"),
 		mutant("only the account's epoch is confirmed", "MUTANT=CONFIRM_ONLY_ACCOUNT", "fresh"),
@@ -51,6 +50,7 @@ func TestReadsAndTriesSeeEveryAcknowledgedCommit(t *testing.T) {
 		mutant("undecided holds are awaited", "MUTANT=AWAIT_UNDECIDED", "answered"),
 		mutant("a refusal stands if the read meets no commit", "MUTANT=NO_SECOND_TRY", "spendable"),
 		mutant("a former home's second refusal stands", "MUTANT=IGNORE_NEW_HOME", "spendable"),
+		mutant("a blocked account is read", "MUTANT=READ_BLOCKED", "fresh"),
 	})
 }
 

@@ -5,18 +5,14 @@
  * West may take over once. East keeps running then, and the reader learns of it only from the arbiter.
  * A commit's confirm is deferred until its owner is asked. A credit may stay undecided for ever.
  *
- * The try needs all the credits that were acknowledged when it began. With UNAPPLIED, the promoted replica may reject a posting.
+ * The try needs all the credits that were acknowledged when it began. The promoted replica may reject a posting, which blocks the account.
  */
 #include "common.pml"
-
-#ifndef UNAPPLIED
-#define UNAPPLIED 0
-#endif
 
 mtype = {
 	FIRST_TRY, FETCH, CONFIRM_HOME, ASK, CONFIRM_OWNERS, JUDGE, POLL, SECOND_TRY, ANSWERED,
 
-	FLUSH_LOCALLY, CONFIRM_ONLY_ACCOUNT, TRUST_SETTLED, KEEP_INQUIRY, AWAIT_UNDECIDED, NO_SECOND_TRY, IGNORE_NEW_HOME
+	FLUSH_LOCALLY, CONFIRM_ONLY_ACCOUNT, TRUST_SETTLED, KEEP_INQUIRY, AWAIT_UNDECIDED, NO_SECOND_TRY, IGNORE_NEW_HOME, READ_BLOCKED
 };
 
 #define EAST 0
@@ -26,7 +22,7 @@ mtype = {
 /* Sets of credits are masks. settled has those whose owners have had an answer to the confirm. */
 byte tried, committed, committedInEast, asked, settled;
 byte held[2], posted[2];
-bit home, isFailedOver;
+bit home, isFailedOver, isBlocked;
 
 /* The reader. Its view is whether it knows of the failover, and an account's epoch is represented by its home. */
 mtype step;
@@ -67,7 +63,13 @@ inline reader() {
 		:: !WITHIN(needed, posted[tryAt]) && !held[tryAt] -> wasRefused = 1; answer()
 		:: else -> step = FETCH
 		fi }
-	:: d_step { step == FETCH -> readAt = HOME_IN_VIEW; value = posted[readAt]; holds = held[readAt]; step = CONFIRM_HOME }
+	:: d_step { /* A blocked account gets an error. */
+		step == FETCH ->
+		readAt = HOME_IN_VIEW; value = posted[readAt]; holds = held[readAt];
+		if
+		:: isBlocked && readAt == WEST && !BROKEN(READ_BLOCKED) -> answer()
+		:: else -> step = CONFIRM_HOME
+		fi }
 	:: d_step { /* The arbiter confirms the account's epoch. Only the first reading of an epoch leads to questions. */
 		step == CONFIRM_HOME ->
 		if
@@ -147,13 +149,11 @@ inline environment() {
 	:: failOver(1)
 	:: failOver(2)
 	:: failOver(BOTH)
-#if UNAPPLIED
-	:: d_step { /* The account is blocked instead. That stops its debits, but not its reads. */
-		!isFailedOver && home == EAST && !isTry -> isFailedOver = 1; home = WEST; held[WEST] = tried & ~committed }
-#endif
+	:: d_step { /* The account is blocked instead. The model omits its tries, which get a retryable answer. */
+		!isFailedOver && home == EAST && !isTry -> isFailedOver = 1; isBlocked = 1; home = WEST; held[WEST] = tried & ~committed }
 	:: d_step { isFailedOver && !view -> view = 1 }
 	:: d_step { !step -> needed = committed; step = FETCH }
-	:: d_step { !step && !UNAPPLIED -> needed = committed; isTry = 1; beginTry() }
+	:: d_step { !step && !isBlocked -> needed = committed; isTry = 1; beginTry() }
 	fi
 }
 

@@ -81,15 +81,17 @@ func (s *store) ReadHomes(ctx context.Context, ids []string, listsHolds bool) (m
 func (*store) HidesDamagedAccounts() {}
 
 // unreadable marks the accounts whose blocks keep this region from answering as their home.
-func (s *store) unreadable(ctx context.Context, tx *sql.Tx, ids []string) (map[string]bool, error) {
-	if s.requireComplete {
-		return s.incomplete(ctx, tx, ids)
+// Any block counts for a reader that must see every commit, because the account may lack one that no hold stands for.
+func (s *store) unreadable(ctx context.Context, tx *sql.Tx, ids []string, needsEveryCommit bool) (map[string]bool, error) {
+	find := s.barrier.AreDamaged
+	if s.requireComplete || needsEveryCommit {
+		find = s.barrier.AreBlocked
 	}
-	damaged, err := s.barrier.AreDamaged(ctx, tx, ids)
+	blocked, err := find(ctx, tx, ids)
 	if err != nil {
 		return nil, fmt.Errorf("read the blocks of %d accounts: %w", len(ids), err)
 	}
-	return damaged, nil
+	return blocked, nil
 }
 
 // storedReading is a Reading with an encoded state.
@@ -131,7 +133,7 @@ func (s *store) readAll(ctx context.Context, ids []string, listsHolds bool) (_ m
 	if err != nil {
 		return nil, err
 	}
-	incomplete, err := s.unreadable(ctx, tx, ids)
+	incomplete, err := s.unreadable(ctx, tx, ids, listsHolds)
 	if err != nil {
 		return nil, err
 	}

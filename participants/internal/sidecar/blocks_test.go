@@ -112,6 +112,20 @@ func TestADamagedAccountTakesNoTryAndNoRead(t *testing.T) {
 	})
 }
 
+func TestAnAccountThatLacksACommitIsNotReadAsCurrent(t *testing.T) {
+	onEachDatabase(t, func(t *testing.T, create testdb.Create) {
+		const listHolds = "Lockstep-List-Holds: true"
+		cards, stock := neighbours(t, create)
+		lost := cards.step("debit", "1", 5)
+		cards.lacks(lost)
+		cards.east().want("POST /lockstep/read", `["1"]`, 200, "[]", listHolds)
+		cards.east().want("POST /lockstep/read", `["1"]`, 200, "100")
+		stock.east().want("POST /lockstep/read", `["1"]`, 200, "100", listHolds)
+		cards.answers(lost, "apply", 200)
+		cards.east().want("POST /lockstep/read", `["1"]`, 200, "95", listHolds)
+	})
+}
+
 func TestADamagedRecordStopsNoCopyOfDefinitions(t *testing.T) {
 	r := adoptedRegions(t, testdb.SQLite, cardFile, cardRows, cardTable)
 	r.west().exec("UPDATE lockstep_account SET checksum = 0 WHERE id = '1'")
