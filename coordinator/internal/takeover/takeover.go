@@ -127,7 +127,7 @@ func (s *Service) completeCommit(ctx context.Context, tx *record.Tx) error {
 	if err != nil {
 		return err
 	}
-	return s.Settler().DeliverMessages(ctx, &tx.State)
+	return s.Settler().DeliverUnknownMessages(ctx, &tx.State)
 }
 
 // ListPartlyPosted stores a finding that needs manual review. The failed region's record is handed back only after that.
