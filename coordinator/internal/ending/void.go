@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"slices"
 
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
@@ -121,6 +122,9 @@ func (r *run) void(ctx context.Context, chosen []int) error {
 				r.state.SecondOp(i, r.state.Phase.Commit()), string(b.ID))
 		}
 	}
+	if err := r.requireNoOtherFailure(chosen); err != nil {
+		return err
+	}
 	if err := r.RequireUpgraded(ctx, true); err != nil {
 		return err
 	}
@@ -157,6 +161,23 @@ func (r *run) void(ctx context.Context, chosen []int) error {
 		return err
 	}
 	return r.compensate(ctx, compensation)
+}
+
+// requireNoOtherFailure refuses a void after which a failing call would keep a commit open.
+// The void reaches the other regions only with the transaction's end, so a failover would send the voided call after all.
+func (r *run) requireNoOtherFailure(chosen []int) error {
+	if len(chosen) == 0 || r.state.Mode != txn.ModeTCC || !r.state.Phase.Commit() {
+		return nil
+	}
+	for i := range r.state.Branches {
+		b := &r.state.Branches[i]
+		isFailing := b.Two.Status == txn.OpPending && b.Two.Fails > 0
+		if (isFailing || b.IsSetAside()) && !slices.Contains(chosen, i) {
+			return r.refuse(txn.CodePhase, "nothing was voided, because branch %q fails too, and would keep the transaction open. "+
+				"Fix that call first, or add it with another --branch", string(b.ID))
+		}
+	}
+	return nil
 }
 
 // unblock frees an account that a failover has blocked because it lacked the void branch.

@@ -47,3 +47,13 @@ func TestDiscardingAMessageVoidsNoOtherCall(t *testing.T) {
 		t.Errorf("with --branch, it voids the branches %v: %v", chosen, err)
 	}
 }
+
+func TestNoVoidIsStoredInACommitThatWouldStayOpen(t *testing.T) {
+	f := newFixture(t)
+	f.begin(txn.Execute{Spec: txn.Spec{Mode: txn.ModeTCC, Branches: []txn.Branch{{ID: "credit", Confirm: "typo"}, {ID: "hook", Confirm: "typo", Message: true}}}})
+	f.end(Request{Action: Void, Unverified: true, NoCompensation: true, Branches: []string{"credit"}}, false, txn.PhaseCommitting, `branch "hook" fails too`)
+	if f.state.IsVoid(0) {
+		t.Fatal("the credit is void, but a failover would post it")
+	}
+	f.end(Request{Action: Void, Unverified: true, NoCompensation: true, Branches: []string{"credit", "hook"}}, true, txn.PhaseCommitted, `branch "hook" is void`)
+}
