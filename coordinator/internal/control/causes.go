@@ -98,8 +98,8 @@ func explains(cause, effect *Issue) bool {
 		return is(health.Region, health.Participant) && c.Region == e.Region || is(partLink) && isOnSameLink || is(partCalls) && c.Name == e.Name
 	case partAccounts:
 		return is(health.Region, partOperation) || is(health.Participant) && c.Region == e.Region
-	case partReplicas:
-		return is(health.Journal, health.Participant, partCalls) && c.Region == e.Region
+	case partReplicas: // No fault of a server makes SQL reject a row.
+		return e.Name != waitingRows && is(health.Journal, health.Participant, partCalls) && c.Region == e.Region
 	case partTransactions, partClients: // A payment may need every region.
 		return true
 	case partStuck: // A half-posted transaction needs its own next step, unless a server is to blame.

@@ -10,7 +10,11 @@ import (
 
 // This file reports the accounts and participants that a deployment does not fully protect, although its regions are current.
 
-const waitingRunbook = "reference/sidecar-tables.md#waiting-rows"
+const (
+	waitingRunbook = "reference/sidecar-tables.md#waiting-rows"
+	// waitingRows is the name of their issue's part.
+	waitingRows = "waiting rows"
+)
 
 // except lowers a positive verdict if a region has an unusable participant, damaged accounts or waiting rows.
 func (s *Survival) except(regions []Region) {
@@ -44,5 +48,5 @@ func (l *issueList) addWaitingRows(r *Region) {
 	}
 	first := r.Waiting[0]
 	l.add(rankReplicas, waitingRunbook, Action{Kind: ShowStatus, Note: "after you have removed the cause"}, "SQL in %s rejects the rows of %d accounts, which stay usable; the first is %s: %s",
-		r.Region, len(r.Waiting), accountNames(r.Waiting[:1]), text.Escape(text.Shorten(first.Cause, 300))).about(partReplicas, r.Region)
+		r.Region, len(r.Waiting), accountNames(r.Waiting[:1]), text.Escape(text.Shorten(first.Cause, 300))).Part = Part{Kind: partReplicas, Region: r.Region, Name: waitingRows}
 }
