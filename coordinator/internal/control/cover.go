@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/lockstep-tx/lockstep/coordinator/internal/health"
 	"github.com/lockstep-tx/lockstep/region/arbiter"
@@ -61,7 +62,7 @@ func (s editor) uncoverAt(ctx context.Context, a Actor, region, change string, r
 	if row.Rev != revision {
 		return fail(Conflict, Action{Kind: Repeat}, "the roster has changed, so the cover and the data of %s are left unchanged", region)
 	}
-	if err := s.requireSoundSources(ctx, roster); err != nil {
+	if err := s.requireSoundSources(ctx, roster, region); err != nil {
 		return fail(Conflict, Action{Kind: ShowStatus}, "%s %w, so it is left unchanged: %w", region, errMayBeOnlyCopy, err)
 	}
 	value, err := json.Marshal(roster.Uncover(region))
@@ -75,13 +76,19 @@ func (s editor) uncoverAt(ctx context.Context, a Actor, region, change string, r
 }
 
 // requireSoundSources fails unless some region is current, and the stores and replicated participants of each current one are accepted.
-func (s deployment) requireSoundSources(ctx context.Context, roster survival.Roster) error {
-	err := errNoCurrentRegion
+// A participant does not count if the covered region rejoins without its database, because no step changes that database.
+func (s deployment) requireSoundSources(ctx context.Context, roster survival.Roster, covered string) error {
+	s.rejoining = covered
+	left, err := s.spared(ctx)
+	if err != nil {
+		return fmt.Errorf("read which databases %s does without: %w", covered, err)
+	}
+	err = errNoCurrentRegion
 	for name, member := range roster.Regions {
 		if member.State != survival.Current {
 			continue
 		}
-		if err = s.requireSound(ctx, name); err != nil {
+		if err = s.requireSound(ctx, name, left.skipped); err != nil {
 			return err
 		}
 	}
@@ -90,11 +97,11 @@ func (s deployment) requireSoundSources(ctx context.Context, roster survival.Ros
 
 var errNoCurrentRegion = errors.New("no region is current")
 
-func (s deployment) requireSound(ctx context.Context, region string) error {
+func (s deployment) requireSound(ctx context.Context, region string, skipped []string) error {
 	if r := s.region(ctx, region); r.Status == nil {
 		return fmt.Errorf("%s does not answer: %s", region, r.Error)
 	}
-	part, err := s.failingPart(ctx, region, func(health.Component) bool { return false })
+	part, err := s.failingPart(ctx, region, func(c health.Component) bool { return c.Kind == health.Participant && slices.Contains(skipped, c.Name) })
 	if err == nil && part != "" {
 		return fmt.Errorf("%s is failing in %s", part, region)
 	}

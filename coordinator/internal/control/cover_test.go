@@ -13,17 +13,18 @@ import (
 	"github.com/lockstep-tx/lockstep/region/arbiter"
 	"github.com/lockstep-tx/lockstep/region/arbiter/arbitertest"
 	"github.com/lockstep-tx/lockstep/region/reconcile"
+	"github.com/lockstep-tx/lockstep/region/registry"
 	"github.com/lockstep-tx/lockstep/region/survival"
 	"github.com/lockstep-tx/lockstep/region/topology"
 )
 
-// coveredEast returns a deployment in which east is covered, and the current region west reports some failing stores.
-func coveredEast(t *testing.T, failing map[string]string) (_ editor, revision int64) {
+// coveredEast returns a deployment in which east is covered, and the current region west reports some failing stores and components.
+func coveredEast(t *testing.T, failing map[string]string, components ...health.Component) (_ editor, revision int64) {
 	t.Helper()
 	west := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		var answer any = adminclient.RegionStatus{Failing: failing}
 		if r.URL.Path == health.Path {
-			answer = []health.Component{}
+			answer = components
 		}
 		if err := json.NewEncoder(w).Encode(answer); err != nil {
 			t.Error(err)
@@ -93,6 +94,28 @@ func TestARestoreEndsACoverUnlessNoOtherRegionIsSound(t *testing.T) {
 				t.Error(err)
 			}
 			requireCover(t, s, failing != nil)
+		})
+	}
+}
+
+func TestADeadParticipantKeepsNoCoverOfARegionThatHasSetItAside(t *testing.T) {
+	t.Parallel()
+	for aside, isEnded := range map[string]bool{"bonus": true, "wallets": false} {
+		t.Run(aside, func(t *testing.T) {
+			s, _ := coveredEast(t, nil, health.Observed(health.Participant, "west", "bonus", errors.New("connection refused")))
+			_, err := s.Arbiter.Put(t.Context(), "participant-store", arbiter.Row{Key: "east/" + aside, Value: []byte(`{"id":"a","generation":2,"aside":"waiting"}`)})
+			for _, name := range []string{"bonus", "wallets"} {
+				participant := registry.Participant{Name: name, Placement: registry.Replicated, Endpoints: map[string]string{"east": "http://east", "west": "http://west"}}
+				err = errors.Join(err, registry.Set(t.Context(), s.Arbiter, participant))
+			}
+			if err != nil {
+				t.Fatal(err)
+			}
+			err = s.uncover(t.Context(), Actor{Name: "ann", Direct: true}, "east", "it is seeded")
+			if isRefused := errors.Is(err, errMayBeOnlyCopy); isRefused == isEnded {
+				t.Errorf("got %v, want the cover to end: %t", err, isEnded)
+			}
+			requireCover(t, s, !isEnded)
 		})
 	}
 }
