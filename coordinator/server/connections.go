@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -67,7 +68,29 @@ func (s *Server) probeConnections(ctx context.Context) (blocked []string) {
 		}
 	}
 	probes.Wait()
+	dead := removeDeadEverywhere(failed)
+	s.regions.deadEverywhere.Store(&dead)
 	return blockedRegions(s.cfg.Region, failed)
+}
+
+// removeDeadEverywhere removes and returns the participants that have failed their probes in every region.
+// They say nothing about any link, and would hide a blocked port by making every region look blocked from within.
+func removeDeadEverywhere(failed map[health.Target]bool) (dead []string) {
+	answers := map[string]bool{}
+	for target, hasFailed := range failed {
+		if target.Kind == health.Participant {
+			answers[target.Name] = answers[target.Name] || !hasFailed
+		}
+	}
+	for name, isAnswering := range answers {
+		if !isAnswering {
+			dead = append(dead, name)
+		}
+	}
+	maps.DeleteFunc(failed, func(target health.Target, _ bool) bool {
+		return target.Kind == health.Participant && !answers[target.Name]
+	})
+	return dead
 }
 
 // blockedRegions returns the regions in which a participant has failed its probe, or every coordinator.

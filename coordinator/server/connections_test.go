@@ -21,3 +21,22 @@ func TestOneAnsweringCoordinatorKeepsItsRegionUnblocked(t *testing.T) {
 		t.Error(got)
 	}
 }
+
+func TestAParticipantThatIsDeadEverywhereHidesNoBlockedPort(t *testing.T) {
+	failed := map[health.Target]bool{
+		{Kind: health.Coordinator, Region: "west"}:                   true,
+		{Kind: health.Coordinator, Region: "north"}:                  false,
+		{Kind: health.Participant, Region: "east", Name: "wallets"}:  false,
+		{Kind: health.Participant, Region: "west", Name: "wallets"}:  false,
+		{Kind: health.Participant, Region: "north", Name: "wallets"}: true,
+		{Kind: health.Participant, Region: "east", Name: "bonus"}:    true,
+		{Kind: health.Participant, Region: "west", Name: "bonus"}:    true,
+		{Kind: health.Participant, Region: "north", Name: "bonus"}:   true,
+	}
+	if dead := removeDeadEverywhere(failed); !slices.Equal(dead, []string{"bonus"}) {
+		t.Errorf("%q are dead everywhere, want bonus", dead)
+	}
+	if got := blockedRegions("east", failed); !slices.Equal(got, []string{"north", "west"}) {
+		t.Errorf("%q are blocked, want north and west", got)
+	}
+}

@@ -47,3 +47,14 @@ func (o ownDatabases) isSpared(name string) bool {
 	replicas := s.databases.Replicas()
 	return replicas.IsIncomplete(participantstore.Site{Region: s.cfg.Region, Database: name}) || replicas.MaySkip(s.cfg.Region, table.Named(name), o.isDown(name))
 }
+
+// isAbandoned reports whether a region with slots serves without a participant that is dead everywhere.
+// No other region would do better, and a region that counts as failing is blamed for its links and for any overload.
+func (o ownDatabases) isAbandoned(name string) bool {
+	dead := o.s.regions.deadEverywhere.Load()
+	if dead == nil || !slices.Contains(*dead, name) || countSlots(o.s.cfg.Region, o.s.homeOf) == 0 {
+		return false
+	}
+	usage := o.s.regions.parts.Usage()
+	return len(usage) > 0 && usage[name] == 0
+}

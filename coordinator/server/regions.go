@@ -11,6 +11,7 @@ import (
 	"os"
 	"slices"
 	"strconv"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -79,6 +80,8 @@ type regions struct {
 	parts         *partCounter
 	// downDatabases names the replicated databases that the watcher's last probe has found down.
 	downDatabases atomic.Pointer[[]string]
+	// deadEverywhere names the replicated participants that have failed the last probe of every region's connections.
+	deadEverywhere atomic.Pointer[[]string]
 }
 
 // openRegions reads the regions file and asks the arbiter who this region is.
@@ -327,6 +330,9 @@ func (s *Server) mountRegions(mux *http.ServeMux) {
 		st.Incomplete = s.regions.takeover.IncompleteAccounts()
 		st.Returning, st.StoreEmpty = s.runner.Returning()
 		st.Unadopted = s.runner.Unadopted()
+		if adoption := s.runner.AdoptionStatus(); len(adoption.Without(adoption.Skipped).Failed) == 0 {
+			st.UnadoptedBy = strings.Join(adoption.Skipped, " and ")
+		}
 		st.ArbiterPercent, st.ArbiterFull = r.place.Usage().Percent(), r.place.Usage().Full()
 		if at := r.place.Heard(); at != 0 {
 			st.ArbiterMillis = time.Now().UnixMilli() - at

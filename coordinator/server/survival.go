@@ -233,6 +233,7 @@ func (s *Server) failingService(ctx context.Context) (name string, isLacking boo
 		}
 	}
 	s.regions.downDatabases.Store(&down)
-	components = slices.DeleteFunc(components, func(c health.Component) bool { return ownDatabases{s}.isSpared(c.Name) })
+	own := ownDatabases{s}
+	components = slices.DeleteFunc(components, func(c health.Component) bool { return own.isSpared(c.Name) || own.isAbandoned(c.Name) })
 	return control.FailingService(table, components), control.LacksService(table, components)
 }

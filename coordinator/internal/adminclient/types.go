@@ -70,6 +70,8 @@ type RegionStatus struct {
 	Unsettled int `json:"unsettled,omitempty"`
 	// Unadopted lists the slots that arrived without their accounts. Payments from those accounts wait.
 	Unadopted []int `json:"unadopted,omitempty"`
+	// UnadoptedBy names the unusable participants' databases, if all others have adopted those slots.
+	UnadoptedBy string `json:"unadopted_by,omitempty"`
 	// Returning counts the failed-over slots that it has not handed back. StoreEmpty means that its etcd has no record of some.
 	Returning  int  `json:"returning,omitempty"`
 	StoreEmpty bool `json:"store_empty,omitempty"`

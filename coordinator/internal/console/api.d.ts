@@ -142,6 +142,7 @@ interface AdminclientRegionStatus {
   incomplete?: Array<PlaceAccountProblem> | null;
   unsettled?: number;
   unadopted?: Array<number> | null;
+  unadopted_by?: string;
   returning?: number;
   store_empty?: boolean;
   task_success_ms?: Record<string, number> | null;

@@ -98,3 +98,24 @@ func TestOnlyAPositiveVerdictBecomesPartial(t *testing.T) {
 		}
 	}
 }
+
+func TestUnadoptedSlotsNameTheOnlyParticipantThatLacksThem(t *testing.T) {
+	onlyBonus := adminclient.RegionStatus{Unadopted: []int{1, 2}, UnadoptedBy: "bonus"}
+	for _, c := range []struct {
+		second     adminclient.RegionStatus
+		want, name string
+	}{
+		{adminclient.RegionStatus{}, "2 slots moved to west without their accounts of bonus, whose payments wait", "bonus"},
+		{adminclient.RegionStatus{Unadopted: []int{3}, UnadoptedBy: "bonus"}, "3 slots moved to west without their accounts of bonus, whose payments wait", "bonus"},
+		{adminclient.RegionStatus{Unadopted: []int{3}}, "3 slots moved to west without their accounts, whose payments wait", ""},
+	} {
+		for _, statuses := range [][]adminclient.CoordinatorStatus{{{Status: onlyBonus}, {Status: c.second}}, {{Status: c.second}, {Status: onlyBonus}}} {
+			west := mergeStatuses("west", statuses)
+			var list issueList
+			list.addAccounts(&west)
+			if got := list[rankAccounts]; len(got) != 1 || got[0].Summary != c.want || got[0].Part.Name != c.name {
+				t.Errorf("got %+v, want %q", got, c.want)
+			}
+		}
+	}
+}

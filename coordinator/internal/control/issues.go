@@ -277,7 +277,12 @@ func (l *issueList) addAccounts(r *Region) {
 		l.add(rankAccounts, "runbooks/handover-stuck.md", Action{Kind: ScanDrift}, "%d accounts are blocked in %s", n, r.Region).about(partAccounts, r.Region)
 	}
 	if n := len(r.Status.Unadopted); n > 0 {
-		l.add(rankAccounts, "runbooks/handover-stuck.md", Action{Kind: ScanDrift}, "%d slots moved to %s without their accounts, whose payments wait", n, r.Region).about(partAccounts, r.Region)
+		accounts, participant := "accounts", text.Escape(r.Status.UnadoptedBy)
+		if participant != "" {
+			accounts += " of " + participant
+		}
+		issue := l.add(rankAccounts, "runbooks/handover-stuck.md", Action{Kind: ScanDrift}, "%d slots moved to %s without their %s, whose payments wait", n, r.Region, accounts)
+		issue.Part = Part{Kind: partAccounts, Region: r.Region, Name: participant}
 	}
 }
 

@@ -303,6 +303,11 @@ func (r *Region) merge(st *adminclient.RegionStatus) {
 	sum.Lagging = cmp.Or(sum.Lagging, st.Lagging)
 	sum.Diverged = append(sum.Diverged, st.Diverged...)
 	sum.Incomplete = append(sum.Incomplete, st.Incomplete...)
+	if len(sum.Unadopted) == 0 {
+		sum.UnadoptedBy = st.UnadoptedBy
+	} else if len(st.Unadopted) > 0 && st.UnadoptedBy != sum.UnadoptedBy {
+		sum.UnadoptedBy = ""
+	}
 	sum.Unadopted = append(sum.Unadopted, st.Unadopted...)
 	for name, problem := range st.Failing {
 		put(&sum.Failing, name, problem)
