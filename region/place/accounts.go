@@ -125,7 +125,14 @@ func (p *Place) adoptAll(ctx context.Context, part *registry.Participant, moves 
 		}
 	}
 	var g errgroup.Group
-	g.Go(func() error { p.adoptReleased(ctx, part, planned, errs); return nil })
+	g.Go(func() error {
+		p.adoptReleased(ctx, part, planned, errs)
+		// The accounts have arrived, so a failure must not delay their payments. A drift scan reports a policy that remains.
+		if err := p.liftStalePolicies(ctx, part.Endpoints[p.cfg.Self], planned, p.owners.Load()); err != nil && ctx.Err() == nil {
+			p.cfg.Log.Warn("adopted slots may keep the at-risk policy of an earlier failover", "participant", part.Name, "err", err)
+		}
+		return nil
+	})
 	if len(taken) > 0 {
 		errs.note(p.adoptForced(ctx, part, taken), "participant %s, %d slots", part.Name, len(taken))
 	}
