@@ -79,7 +79,9 @@ func (p *Place) findDoubts(ctx context.Context, moves []engine.Move, partly bool
 		return err
 	}
 	tries, err := p.tries(ctx, moves)
-	if err != nil && !partly {
+	// The arbiter has every decision of a strict slot, so no silent participant can change an outcome. Later rounds end its tries.
+	needsEveryAnswer := slices.ContainsFunc(moves, func(m engine.Move) bool { return !m.Owner.Strict || m.Owner.MayLackCommits() })
+	if err != nil && !partly && needsEveryAnswer {
 		return err
 	}
 	owners := map[int]slot.Owner{}

@@ -120,3 +120,36 @@ func TestTheArbitersSilenceIsConclusiveUnlessItWasRestored(t *testing.T) {
 		})
 	}
 }
+
+func TestASilentParticipantDelaysTheDoubtsOnlyOfASlotThatMayLackCommits(t *testing.T) {
+	ctx := t.Context()
+	arb, _ := arbitertest.Start(t)
+	requireNoError(t, arb.Init(ctx, []string{"east", "west"}, time.Now(), func(int) string { return "east" }))
+	wallet := httptest.NewServer(&tellers{tries: []wireTry{{Gid: "g", Branch: "01", TransType: "tcc", Durability: "global", State: "tried"}}})
+	defer wallet.Close()
+	dead := httptest.NewServer(http.NotFoundHandler())
+	dead.Close()
+	for name, endpoint := range map[string]string{"wallet": wallet.URL, "bonus": dead.URL} {
+		can := &registry.Capabilities{Fenced: true, Tries: true, Settle: true}
+		requireNoError(t, registry.Set(ctx, arb, registry.Participant{Name: name, Endpoints: map[string]string{"west": endpoint}, Can: can}))
+	}
+	p, err := New(ctx, Config{Self: "west", Arbiter: arb, HTTP: http.DefaultClient})
+	requireNoError(t, err)
+	go p.registry.Run(ctx)
+	for p.registry.Table() == nil {
+		time.Sleep(10 * time.Millisecond)
+	}
+	for _, isComplete := range []bool{false, true} {
+		isAborted := false
+		do := func(_ context.Context, req engine.Request) (engine.Reply, error) {
+			if adopt, ok := req.Event.(engine.Adopt); ok {
+				isAborted = adopt.Tx.State.Phase == txn.PhaseAborting
+			}
+			return engine.Reply{}, nil
+		}
+		owner := slot.Owner{Region: "west", Epoch: 202, Lost: 101, Status: slot.Active, Strict: true, Risk: slot.Risk{Complete: isComplete}}
+		if err := p.findDoubts(ctx, []engine.Move{{Slot: slot.Of("g"), Owner: owner}}, false, do); err == nil || isAborted != isComplete {
+			t.Errorf("after a complete failover: %t; the hold is released: %t; error: %v", isComplete, isAborted, err)
+		}
+	}
+}
