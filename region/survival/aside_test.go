@@ -54,6 +54,10 @@ func TestWhichDatabasesAreSetAside(t *testing.T) {
 		if got := v.setAside().Databases; got != c.want {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}
+		v.Member, v.Regions[0].Reports[0].FailingStore = "east", "its journal is outdated"
+		if got := Decide(*v).Databases; got != c.want {
+			t.Errorf("%s, with an outdated journal: got %q, want %q", name, got, c.want)
+		}
 	}
 }
 

@@ -94,6 +94,11 @@ const (
 // Decide returns the next action. Usually only one coordinator gets one, but it is safe if several do.
 func Decide(v View) Action {
 	self := v.region(v.Self)
+	// A region that has lost its stores has no watcher, and its recovery waits until its dead databases are set aside.
+	standsIn := watcherOf(self) == "" && len(self.Reports) > 0 && self.Reports[0].Member == v.Member
+	if standsIn && v.Roster.Phase == On && AllStrict(v.Owners) && !v.isCurrent(v.Self) {
+		return v.setAside()
+	}
 	if watcherOf(self) != v.Member {
 		return Action{}
 	}
