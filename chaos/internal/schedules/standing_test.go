@@ -148,3 +148,13 @@ func TestAStandingFaultHidesNoHeadline(t *testing.T) {
 		t.Errorf("without standing faults: got %+v", h)
 	}
 }
+
+func TestNoDrawDestroysTheOnlyCopy(t *testing.T) {
+	for seed := range uint64(1000) {
+		for _, s := range []Schedule{DrawSurvival(seed), DrawStanding(seed)} {
+			if endsCoversEarly := s.ArbiterBudgetMib > 0 || s.KeepFinished != ""; endsCoversEarly && s.hasEvent(rolledBackEvent) {
+				t.Fatalf("seed %d rolls the survivor back while the other region is not covered", seed)
+			}
+		}
+	}
+}

@@ -113,7 +113,12 @@ func drawSurvival(seed uint64, isRuledOut func(Fault) bool) Schedule {
 	if slices.Contains(singleOutages, s.Scenarios[0].Outage) {
 		s.Scenarios[0].Seconds = scriptedFor
 	}
-	s.Scenarios = append(s.Scenarios, Fault{Kind: survive, Region: second, To: first, Outage: inTurn(drawnTimelines)})
+	named := inTurn(drawnTimelines)
+	// A region without its cover cannot replace a survivor that has lost data. No region could serve, or rejoin, afterwards.
+	if endsCoversEarly := s.ArbiterBudgetMib > 0 || s.KeepFinished != ""; endsCoversEarly && named == rolledBackOutage {
+		named = hungSurvivorOutage
+	}
+	s.Scenarios = append(s.Scenarios, Fault{Kind: survive, Region: second, To: first, Outage: named})
 	timeline := drawTimeline(random, first, second)
 	for isRuledOut(timeline) {
 		timeline = drawTimeline(random, first, second)
