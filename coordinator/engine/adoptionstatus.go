@@ -31,9 +31,10 @@ func (s AdoptionStatus) Without(databases []string) AdoptionStatus {
 	if slices.ContainsFunc(s.Skipped, func(name string) bool { return !slices.Contains(databases, name) }) || len(s.AdoptedByOthers) == 0 {
 		return s
 	}
-	adopted, failed := maps.Clone(s.AdoptedByOthers), maps.Clone(s.Failed)
+	adopted, failed := map[int]slot.Epoch{}, maps.Clone(s.Failed)
 	maps.Copy(adopted, s.Adopted)
-	for n := range s.AdoptedByOthers {
+	for n, epoch := range s.AdoptedByOthers {
+		adopted[n] = epoch // Adopted may have an older epoch, from before a database became unusable.
 		delete(failed, n)
 	}
 	s.Adopted, s.Failed = adopted, failed
@@ -70,6 +71,14 @@ func (s *AdoptionStatus) noteSkipped(moves []Move, skipped *SkippedError, losses
 		}
 	}
 	return arrived
+}
+
+// noteAdopted adds a slot's last complete adoption. A later one by the usable databases says whether it is still at risk.
+func (s *AdoptionStatus) noteAdopted(n int, epoch slot.Epoch, isAtRisk bool) {
+	s.Adopted[n] = epoch
+	if _, hasLaterOne := s.AdoptedByOthers[n]; isAtRisk && !hasLaterOne {
+		s.AtRisk = append(s.AtRisk, n)
+	}
 }
 
 // AdoptionStatus returns the result of the last round of adoptions. Its maps are read-only.

@@ -374,10 +374,7 @@ func (r *Runner) adoptions(ctx context.Context) {
 		}
 		for n := range done {
 			if done[n].epoch != 0 && r.holds(n) {
-				status.Adopted[n] = done[n].epoch
-				if done[n].lost {
-					status.AtRisk = append(status.AtRisk, n)
-				}
+				status.noteAdopted(n, done[n].epoch, done[n].lost)
 			}
 		}
 		r.adoption.Store(&status)
