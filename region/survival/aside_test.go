@@ -72,3 +72,13 @@ func TestADrainedRegionThatServesBetterOutlastsALinkFault(t *testing.T) {
 		}
 	}
 }
+
+func TestAnUnusedParticipantIsNotNamedAsTheCause(t *testing.T) {
+	h := Health{Name: "east", Reports: []Report{{Usage: map[string]int{"wallets": 10}, Parts: []Part{
+		{Kind: Participant, Region: "east", Name: "bonus", Calls: Calls{Failed: 5}},
+		{Kind: Participant, Region: "east", Name: "wallets", Calls: Calls{Timely: 5, Late: 5}},
+	}}}}
+	if got, want := h.worstPart(), "50% of its calls to participant wallets were late or failed"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}

@@ -143,6 +143,9 @@ func (h *Health) worstPart() string {
 			return name + " fails its probes"
 		}
 		for _, p := range r.Parts {
+			if isUnused := p.Kind == Participant && len(r.Usage) > 0 && r.Usage[p.Name] == 0; isUnused { // It has not counted in the choice.
+				continue
+			}
 			if share := badShare(p.Calls, false); p.Region == h.Name && share > worst {
 				why, worst = fmt.Sprintf("%.0f%% of its calls to %s %s were late or failed", 100*share, p.Kind, p.Name), share
 			}
