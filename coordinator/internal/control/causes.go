@@ -76,6 +76,9 @@ func explains(cause, effect *Issue) bool {
 	if cause.Planned {
 		return explainsAsPlanned(cause, effect)
 	}
+	if _, isServer := health.Impacts[e.Kind]; cause.isUnused && !isServer {
+		return explainsAsUnused(c, e)
+	}
 	switch e.Kind {
 	case health.Region, health.Coordinator: // A coordinator cannot finish starting without the arbiter.
 		return cause.isLostMajority && effect.Reason == health.Starting

@@ -40,6 +40,8 @@ type Issue struct {
 
 	// needsOnlyRepair marks a region's server that needs no command of Lockstep. failsOnlySome means that some coordinators can use it.
 	needsOnlyRepair, failsOnlySome bool
+	// isUnused marks a participant that no recent request has needed.
+	isUnused bool
 	// hasLostData marks a database that is older than it was.
 	hasLostData    bool
 	isLostMajority bool
@@ -127,6 +129,7 @@ func (l *issueList) addServer(rank int, r *Region, c health.Component, action Ac
 	}
 	issue := l.addFailing(rank, c, action)
 	issue.failsOnlySome = scope != ""
+	issue.isUnused = c.Kind == health.Participant && r.survival.isUnused(c.Name)
 	issue.hasLostData = c.Reason == health.LostRows || c.Store == string(storecheck.Behind)
 	needsCommand := c.Store != "" || c.Confined != "" || c.FenceAhead || issue.hasLostData
 	issue.needsOnlyRepair = !needsCommand && c.Reason != health.Starting

@@ -38,6 +38,28 @@ func (s *Survival) except(regions []Region) {
 	}
 }
 
+// isUnused reports whether the coordinators have recently called other participants, but not this one. s may be nil.
+func (s *Survival) isUnused(participant string) bool {
+	if s == nil {
+		return false
+	}
+	hasTraffic := false
+	for _, h := range s.view.Regions {
+		for _, report := range h.Reports {
+			if report.Usage[participant] > 0 {
+				return false
+			}
+			hasTraffic = hasTraffic || len(report.Usage) > 0
+		}
+	}
+	return hasTraffic
+}
+
+// explainsAsUnused is explains for a participant that no request needs. It must not take the blame for another fault's effects.
+func explainsAsUnused(participant, effect Part) bool {
+	return effect.Name == participant.Name || effect.Kind == partVerification
+}
+
 func accountNames(problems []place.AccountProblem) string {
 	return text.First(problems, func(p place.AccountProblem) string { return text.Escape(p.Participant + "/" + p.Account) })
 }
