@@ -90,7 +90,7 @@ func TestManyDemotionsEndSoon(t *testing.T) {
 					time.Sleep(10 * time.Millisecond)
 					taken[n].Epoch = 1
 					slots.Go(func() {
-						err := p.demote(t.Context(), part, home{Slot: n})
+						err := p.demote(t.Context(), part, engine.Move{Slot: n})
 						if isObsolete := c.isTakenOver && errors.Is(err, engine.ErrOwnerChanged); err != nil && !isObsolete {
 							t.Error(err)
 						}
@@ -106,6 +106,19 @@ func TestManyDemotionsEndSoon(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestASlotThatReturnsBeforeItsHandBackIsDemoted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		participant := &slowDemotions{}
+		p := &Place{cfg: Config{Self: "east", HTTP: &http.Client{Transport: participant}}}
+		p.owners.Store(&slot.Map{7: {Region: "east", Epoch: 301}})
+		atPreviousEpoch := engine.Move{Slot: 7, Owner: slot.Owner{Region: "east", Epoch: 202}}
+		err := p.demote(t.Context(), &registry.Participant{Endpoints: map[string]string{"east": "http://ledger"}}, atPreviousEpoch)
+		if err != nil || participant.requests.Load() != 1 {
+			t.Errorf("the participant got %d requests: %v", participant.requests.Load(), err)
+		}
+	})
 }
 
 func TestHundredsOfSlotsAreCutAFewAtATime(t *testing.T) {

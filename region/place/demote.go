@@ -21,7 +21,8 @@ const demotionPatience = 5 * time.Second
 const sharedDemotions = 2
 
 // demote has a participant of a returning region give up a slot. If its history stays behind, concurrent calls share a request.
-func (p *Place) demote(ctx context.Context, part *registry.Participant, h home) error {
+func (p *Place) demote(ctx context.Context, part *registry.Participant, m engine.Move) error {
+	h := home{Slot: m.Slot, Epoch: m.Owner.Epoch}
 	encoded, err := json.Marshal(h)
 	if err != nil {
 		return fmt.Errorf("encode the home of slot %d: %w", h.Slot, err)
@@ -31,7 +32,7 @@ func (p *Place) demote(ctx context.Context, part *registry.Participant, h home) 
 		return nil, p.move(ctx, endpoint, protocol.Homes, []byte("["+strings.Join(homes, ",")+"]"))
 	}
 	if !part.Compacts {
-		return p.demoteAlone(ctx, endpoint, h)
+		return p.demoteAlone(ctx, endpoint, m)
 	}
 	merger, _ := p.demotions.LoadOrStore(endpoint, &batching.Merger[struct{}]{Fetch: send, Timeout: time.Minute, Patience: demotionPatience})
 	for range sharedDemotions {
@@ -43,18 +44,21 @@ func (p *Place) demote(ctx context.Context, part *registry.Participant, h home) 
 			return err
 		}
 	}
-	return p.demoteAlone(ctx, endpoint, h) // The shared requests may have failed because of another slot.
+	return p.demoteAlone(ctx, endpoint, m) // The shared requests may have failed because of another slot.
 }
 
 // demoteAlone waits in a queue of its own, so that hundreds of single requests do not delay a shared one.
 // A slot that this region takes over meanwhile leaves the queue without a request, because it is not served until then.
-func (p *Place) demoteAlone(ctx context.Context, endpoint string, h home) error {
+// The demotion for a slot that is already this region's again has an earlier epoch on purpose, and is always sent.
+func (p *Place) demoteAlone(ctx context.Context, endpoint string, m engine.Move) error {
+	h := home{Slot: m.Slot, Epoch: m.Owner.Epoch}
 	endTurn, err := p.awaitTurn(ctx, "single demotions at "+endpoint, demotionsAtOnce)
 	if err != nil {
 		return err
 	}
 	defer endTurn()
-	if owners := p.Owners(); owners != nil && owners[h.Slot].Epoch > h.Epoch {
+	isHandBack := m.Owner.Region != p.cfg.Self
+	if owners := p.Owners(); isHandBack && owners != nil && owners[h.Slot].Epoch > h.Epoch {
 		return engine.ErrOwnerChanged
 	}
 	body, err := json.Marshal([]home{h})

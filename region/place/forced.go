@@ -239,7 +239,7 @@ func (p *Place) Cut(ctx context.Context, m engine.Move, seal *slot.Seal, rows []
 	for _, part := range parts {
 		isSkipped, err := p.maySkip(ctx, &part)
 		if err == nil && !isSkipped {
-			err = p.demote(ctx, &part, home{Slot: m.Slot, Epoch: m.Owner.Epoch})
+			err = p.demote(ctx, &part, m)
 		}
 		if err != nil {
 			return nil, fmt.Errorf("participant %s: %w", part.Name, err)
