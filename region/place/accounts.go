@@ -125,14 +125,7 @@ func (p *Place) adoptAll(ctx context.Context, part *registry.Participant, moves 
 		}
 	}
 	var g errgroup.Group
-	g.Go(func() error {
-		p.adoptReleased(ctx, part, planned, errs)
-		// The accounts have arrived, so a failure must not delay their payments. A drift scan reports a policy that remains.
-		if err := p.liftStalePolicies(ctx, part.Endpoints[p.cfg.Self], planned, p.owners.Load()); err != nil && ctx.Err() == nil {
-			p.cfg.Log.Warn("adopted slots may keep the at-risk policy of an earlier failover", "participant", part.Name, "err", err)
-		}
-		return nil
-	})
+	g.Go(func() error { p.adoptReleased(ctx, part, planned, errs); return nil })
 	if len(taken) > 0 {
 		errs.note(p.adoptForced(ctx, part, taken), "participant %s, %d slots", part.Name, len(taken))
 	}
@@ -247,6 +240,9 @@ func (p *Place) introduce(ctx context.Context) {
 				continue
 			}
 			told[endpoint] = time.Now()
+			if err := p.liftStalePolicies(ctx, endpoint, m); err != nil && ctx.Err() == nil {
+				p.cfg.Log.Warn("could not check for at-risk policies that have outlived their failover; retrying in a minute", "participant", part.Name, "err", err)
+			}
 		}
 		select {
 		case <-registered:

@@ -5,16 +5,14 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
-	"slices"
 
-	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/region/protocol"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
 // policyRow is a participant's fence with its at-risk policy.
 type policyRow struct {
-	Slot   int `json:"slot"`
+	home
 	Policy struct {
 		Risk string `json:"risk"`
 	} `json:"policy"`
@@ -23,10 +21,10 @@ type policyRow struct {
 // liftStalePolicies lifts the at-risk policies that a handover has brought along, although every failed region has recovered.
 // A database that was promoted late can release a slot before its own region has lifted the policy.
 //
-// A policy protects only against commits that a failed region has yet to hand back. Owners that include a move also include every
-// earlier failover, so they show whether such commits remain. A later failover raises the epoch, and the participant then lifts nothing.
-func (p *Place) liftStalePolicies(ctx context.Context, endpoint string, moves []engine.Move, owners *slot.Map) error {
-	if len(moves) == 0 || owners == nil || len(owners.Unrecovered()) > 0 {
+// A policy protects only against commits that a failed region has yet to hand back. Owners that have a fence's epoch also include every
+// failover before it, so they show whether such commits remain. A later failover raises the epoch, and the participant then lifts nothing.
+func (p *Place) liftStalePolicies(ctx context.Context, endpoint string, owners *slot.Map) error {
+	if len(owners.Unrecovered()) > 0 {
 		return nil
 	}
 	raw, err := p.get(ctx, endpoint, protocol.Policy)
@@ -40,12 +38,16 @@ func (p *Place) liftStalePolicies(ctx context.Context, endpoint string, moves []
 	if err != nil {
 		return fmt.Errorf("read the at-risk policies: %w", err)
 	}
-	rows = slices.DeleteFunc(rows, func(row policyRow) bool { return row.Policy.Risk == "" })
 	var stale []home
-	for _, m := range moves {
-		hasPolicy := slices.ContainsFunc(rows, func(row policyRow) bool { return row.Slot == m.Slot })
-		if hasPolicy && owners[m.Slot].Epoch == m.Owner.Epoch {
-			stale = append(stale, home{Slot: m.Slot, Epoch: m.Owner.Epoch})
+	for _, row := range rows {
+		if row.Policy.Risk == "" || row.Slot < 0 || row.Slot >= slot.Count {
+			continue
+		}
+		owner := owners[row.Slot]
+		// adoptForced lifts the policy of a promoted slot itself, after it has closed the lost epochs.
+		isHandedOver := owner.Region == p.cfg.Self && owner.Status == slot.Active && !owner.Forced()
+		if isHandedOver && owner.Epoch == row.Epoch {
+			stale = append(stale, row.home)
 		}
 	}
 	if len(stale) == 0 {

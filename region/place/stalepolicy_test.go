@@ -6,10 +6,7 @@ import (
 	"net/http/httptest"
 	"testing"
 
-	"github.com/lockstep-tx/lockstep/coordinator/engine"
-	"github.com/lockstep-tx/lockstep/region/arbiter"
 	"github.com/lockstep-tx/lockstep/region/protocol"
-	"github.com/lockstep-tx/lockstep/region/registry"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
@@ -34,15 +31,12 @@ func TestAPolicyThatAHandoverBringsIsLiftedOnceAllRegionsHaveRecovered(t *testin
 				t.Error(err, writeErr)
 			}
 		}))
-		p := &Place{cfg: Config{Self: "east", HTTP: http.DefaultClient}, dep: arbiter.Deployment{Regions: []string{"east", "west"}}}
-		p.owners.Store(&c.owners)
-		var errs adoptionErrors
-		part := &registry.Participant{Name: "wallet", Endpoints: map[string]string{"east": participant.URL}}
-		p.adoptAll(t.Context(), part, []engine.Move{{Slot: 1, Owner: moved}, {Slot: 2, Owner: moved}}, &errs)
+		p := &Place{cfg: Config{Self: "east", HTTP: http.DefaultClient}}
+		err := p.liftStalePolicies(t.Context(), participant.URL, &c.owners)
 		participant.Close()
 		close(lifted)
-		if got := <-lifted; got != c.want || len(errs.list) > 0 {
-			t.Errorf("%s: it lifts %q, want %q: %v", name, got, c.want, errs.list)
+		if got := <-lifted; got != c.want || err != nil {
+			t.Errorf("%s: it lifts %q, want %q: %v", name, got, c.want, err)
 		}
 	}
 }
