@@ -186,13 +186,14 @@ checks:
 	@$(STAGE) "Python and TypeScript clients" $(MAKE) --no-print-directory test-clients
 
 # These two need the servers' LOCKSTEP_TEST_* variables. with-servers repeats a test of make test only under the race detector, or on another database.
-# The deployments of coordinator/e2e run alone. Beside another package they get too little CPU time to keep their leases and deadlines.
+# The deployments of coordinator/e2e and coordinator/internal/dev run alone. Beside another package they get too little CPU time to keep their leases and deadlines.
 .PHONY: with-servers with-servers-full
 with-servers with-servers-full changed-with-servers: export LOCKSTEP_TEST_RELEASE_BINS = $(shell $(GATES) releases $(RELEASES))
 with-servers: test-programs dtm-server
 	@$(STAGE) "Java, and the race detector" $(MAKE) --no-print-directory -j2 --output-sync=line -o test-programs java-with-servers race-with-servers
 	@$(STAGE) "the packages of make test on real servers" $(MAKE) --no-print-directory core-with-servers
 	@$(STAGE) "end-to-end tests" $(GOTEST) $(call keep,plain) $(QUICK) ./coordinator/e2e
+	@$(STAGE) "deployments of lockstep dev" $(GOTEST) -tags servers -short -skip '^$(FAILOVER_TEST)$$|$(LONG)' ./coordinator/internal/dev
 	@$(STAGE) "all other packages" $(MAKE) --no-print-directory others-with-servers
 
 # This runs beside the Java tests, which use only one core.
@@ -207,9 +208,9 @@ core-with-servers:
 	@run=$$($(SERVERTESTS) run $(PACKAGES)); skip=$$($(SERVERTESTS) skip $(PACKAGES)); \
 	$(GOTEST) -tags servers -short -run "$$run" -skip "$$skip"'|$(LONG)' $(PACKAGES)
 
-others-with-servers: OTHERS = $(filter-out $(CORE),$(call except,./coordinator/e2e,-tags servers))
+others-with-servers: OTHERS = $(filter-out $(CORE),$(call except,./coordinator/e2e ./coordinator/internal/dev,-tags servers))
 others-with-servers:
-	@$(GOTEST) $(call keep,plain) -tags servers -short -skip '^$(FAILOVER_TEST)$$|$(LONG)' $(filter-out $(NAMESAKES),$(OTHERS))
+	@$(GOTEST) $(call keep,plain) $(QUICK) $(filter-out $(NAMESAKES),$(OTHERS))
 	@$(GOTEST) $(QUICK) $(filter $(NAMESAKES),$(OTHERS))
 
 # coordinator/e2e runs in two halves of similar length, because on slow cores the whole package outlasts the limit that detects a hang.

@@ -88,8 +88,8 @@ func TestARegionRejoinsAndTakesOverWithoutADeadParticipant(t *testing.T) {
 	bonus.awaitTables(map[string]int{"ann": 0, "eve": 100, "kim": 0, "joe": 5})
 }
 
+// It is not parallel, because a hand-back of 512 slots on SQLite needs a whole core.
 func TestAHungParticipantOfTheSurvivorDelaysNoFailoverAndNoRejoin(t *testing.T) {
-	t.Parallel()
 	r, bonus := startWithBonus(t)
 	hung := r.dev.region("west").Services[1]
 	noError(t, hung.Signal(syscall.SIGSTOP))

@@ -102,8 +102,8 @@ func TestASnapshotThatLacksOnlyCallsIsReplayedBeforeItServes(t *testing.T) {
 	r.wantBalance("eve", 100)
 }
 
+// It is not parallel, because a hand-back of 512 slots on SQLite needs a whole core.
 func TestASnapshotThatLacksAnOpeningServesNothing(t *testing.T) {
-	t.Parallel()
 	r := startWallets(t, map[string]int{"ann": 100})
 	r.killAllAfter(func(west walletRun) { west.open("eve", 50) })
 	r.launch("east")
