@@ -141,8 +141,39 @@ func (p *Participant) confirmable(ctx context.Context, query protocol.CommitQuer
 }
 
 // reportTry judges a branch that the participant's author has written without package replicated.
-// The home is read last: a hold that was missed because its slot had left then gives no verdict.
+//
+// Its rows, its hold and its account's home are separate reads, and the slot can leave or arrive between them.
+// A missing hold aborts the transaction. It is therefore reported only if the home was here, at one epoch, before and after the read.
 func (p *Participant) reportTry(ctx context.Context, name string, k barrier.BranchKey, b protocol.QueriedBranch) (protocol.HoldReport, error) {
+	report, before, err := p.readTryThenHome(ctx, name, k, b)
+	if err != nil || report.Verdict != protocol.HoldMissing {
+		return report, err
+	}
+	report, after, err := p.readTryThenHome(ctx, name, k, b)
+	if after != before {
+		report = protocol.HoldReport{Verdict: protocol.HoldUnknown, Detail: "its account's home is moving"}
+	}
+	return report, err
+}
+
+// readTryThenHome gives no verdict if the account's home is elsewhere. The home is zero if the slot has no fence row.
+func (p *Participant) readTryThenHome(ctx context.Context, name string, k barrier.BranchKey, b protocol.QueriedBranch) (protocol.HoldReport, barrier.Home, error) {
+	report, err := p.readTry(ctx, name, k, b)
+	if err != nil {
+		return report, barrier.Home{}, err
+	}
+	homes, err := p.barrier.State(ctx)
+	i := slices.IndexFunc(homes, func(h barrier.Home) bool { return h.Slot == b.Slot })
+	if err != nil || i < 0 {
+		return report, barrier.Home{}, err
+	}
+	if !homes[i].Here {
+		report = protocol.HoldReport{Verdict: protocol.HoldUnknown, Detail: "its account's home is not here"}
+	}
+	return report, homes[i], nil
+}
+
+func (p *Participant) readTry(ctx context.Context, name string, k barrier.BranchKey, b protocol.QueriedBranch) (protocol.HoldReport, error) {
 	ops, err := p.barrier.Ops(ctx, []barrier.BranchKey{k})
 	if err != nil {
 		return protocol.HoldReport{}, err
@@ -160,11 +191,7 @@ func (p *Participant) reportTry(ctx context.Context, name string, k barrier.Bran
 			report.Verdict = protocol.HoldMissing
 		}
 	}
-	homes, err := p.barrier.State(ctx)
-	if slices.ContainsFunc(homes, func(h barrier.Home) bool { return h.Slot == b.Slot && !h.Here }) {
-		report = protocol.HoldReport{Verdict: protocol.HoldUnknown, Detail: "its account's home is not here"}
-	}
-	return report, err
+	return report, nil
 }
 
 // holdDefect says why a successful try does not cover its branch, or returns "".

@@ -3,6 +3,7 @@ package branch_test
 import (
 	"context"
 	"database/sql"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/branch"
+	"github.com/lockstep-tx/lockstep/region/protocol"
 )
 
 // movingKit has the replicated branch "moving", and is the home of the gid g.
@@ -89,6 +91,64 @@ func TestOnlyATryThatTheHolderTracksRunsAgain(t *testing.T) {
 		var runs int
 		if err := k.db.QueryRowContext(t.Context(), "SELECT count(*) FROM effect").Scan(&runs); err != nil || runs != want {
 			t.Errorf("the try of %s ran %d times; error: %v", name, runs, err)
+		}
+	}
+}
+
+// scriptedHolder answers each read of its holds with the next of its steps, and repeats the last one.
+type scriptedHolder struct {
+	bare
+	steps []func() (isHeld bool)
+}
+
+func (h *scriptedHolder) Held(_ context.Context, _ *sql.DB, keys []barrier.BranchKey) (map[barrier.BranchKey]branch.Held, error) {
+	step := h.steps[0]
+	if len(h.steps) > 1 {
+		h.steps = h.steps[1:]
+	}
+	if step() {
+		return map[barrier.BranchKey]branch.Held{keys[0]: {Debit: true}}, nil
+	}
+	return map[barrier.BranchKey]branch.Held{}, nil
+}
+
+func (k movingKit) handOut(epoch int) {
+	k.ok("POST", "/lockstep/release", fmt.Sprintf(`[{"slot":%d,"epoch":%d}]`, barrier.SlotOf("g"), epoch))
+}
+
+func (k movingKit) takeBack(releasedAt int) {
+	k.ok("POST", routeOfSlot("adopt", releasedAt+1), k.ok("GET", routeOfSlot("released", releasedAt), ""))
+}
+
+func (k movingKit) verdict() protocol.Verdict {
+	k.t.Helper()
+	query := fmt.Sprintf(`{"gid":"g","branches":[{"id":"01","path":"/moving/confirm","slot":%d}]}`, barrier.SlotOf("g"))
+	var answer protocol.CommitAnswer
+	if err := json.Unmarshal([]byte(k.ok("POST", protocol.Confirmable, query)), &answer); err != nil {
+		k.t.Fatal(err)
+	}
+	return answer.Branches[0].Verdict
+}
+
+func TestAHoldThatMovesDuringACommitCheckIsNotMissing(t *testing.T) {
+	var k movingKit
+	returnsAfterTheRead := func() bool { k.takeBack(200); return false }
+	leavesAndReturns := func() bool { k.handOut(300); k.takeBack(300); return false }
+	held, missing := func() bool { return true }, func() bool { return false }
+	for _, c := range []struct {
+		name  string
+		steps []func() bool
+		want  protocol.Verdict
+	}{
+		{"it returns", []func() bool{returnsAfterTheRead, held}, protocol.HoldMatches},
+		{"it returns twice", []func() bool{returnsAfterTheRead, leavesAndReturns, held}, protocol.HoldUnknown},
+		{"the slot returns without it", []func() bool{returnsAfterTheRead, missing}, protocol.HoldMissing},
+	} {
+		k = newMovingKit(t, &scriptedHolder{steps: c.steps})
+		k.want(nil, "moving", "try", 101)
+		k.handOut(200)
+		if got := k.verdict(); got != c.want {
+			t.Errorf("%s: got %q, want %q", c.name, got, c.want)
 		}
 	}
 }
