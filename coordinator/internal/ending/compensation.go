@@ -21,10 +21,13 @@ import (
 //
 // It is stored and stopped before the void. Status therefore lists it until it has committed, also if an account lacks the funds.
 // Its gid follows from the original's, so a repeat of the command never makes a second one.
+// It names the void branches that it offsets. If a later command voids others, it would move the wrong amounts, and is replaced.
 
 const (
 	// compensatesLabel has the gid of the original transaction.
 	compensatesLabel = "lockstep.compensates"
+	// voidLabel has the digest of the void branches' IDs. The compensations of older releases lack it.
+	voidLabel = "lockstep.compensates-void"
 	// compensationTimeout never passes. A compensation waits for its operator.
 	compensationTimeout = 100 * 365 * 24 * time.Hour
 )
@@ -32,6 +35,10 @@ const (
 type compensation struct {
 	// state has only a gid and branches until it is stored.
 	state txn.State
+	// attempt is the number in its gid.
+	attempt int
+	// voidDigest is the value of voidLabel for a compensation that is not stored yet.
+	voidDigest string
 }
 
 func compensationGid(original txn.Gid, attempt int) txn.Gid {
@@ -51,10 +58,10 @@ func (r *run) lastCompensation(ctx context.Context) (*compensation, error) {
 		case err != nil:
 			return nil, fmt.Errorf("read the compensation %q: %w", string(gid), err)
 		case s.Phase == txn.PhaseNone:
-			return &compensation{txn.State{Gid: gid}}, nil
+			return &compensation{state: txn.State{Gid: gid}, attempt: attempt}, nil
 		case s.Phase.Decided() && !s.Phase.Commit():
 		case s.Labels[compensatesLabel] == string(r.state.Gid), stored.Trimmed, s.MayLackBranches():
-			return &compensation{s}, nil
+			return &compensation{state: s, attempt: attempt}, nil
 		}
 	}
 }
@@ -72,19 +79,27 @@ func (r *run) findCompensation(ctx context.Context, void []int) (*compensation, 
 		}
 	}
 	c, err := r.lastCompensation(ctx)
-	switch {
-	case err != nil:
+	if err != nil {
 		return nil, err
-	case c.state.Phase == txn.PhasePrepared && (r.NoCompensation || r.Compensation != nil && !hasBranches(&c.state, r.Compensation)) && !r.DryRun:
-		if err := r.dropCompensation(ctx); err != nil {
-			return nil, err
+	}
+	voidDigest := r.digestOfBranches(lost)
+	if c.state.Phase == txn.PhasePrepared && r.isOutdated(c, voidDigest) {
+		if !r.DryRun {
+			if err := r.dropCompensation(ctx); err != nil {
+				return nil, err
+			}
+			return r.findCompensation(ctx, void)
 		}
-		return r.findCompensation(ctx, void)
+		r.note("would abort the compensation %q", string(c.state.Gid))
+		c = &compensation{state: txn.State{Gid: compensationGid(r.state.Gid, c.attempt+1)}}
+	}
+	switch {
 	case c.state.Phase != txn.PhaseNone:
 		return c, nil
 	case r.NoCompensation, r.Compensation == nil && (len(lost) == 0 || len(kept) == 0):
 		return nil, nil
 	}
+	c.voidDigest = voidDigest
 	branches := r.Compensation
 	if branches == nil {
 		if branches, err = r.reverseTransfer(ctx, lost, kept); err != nil {
@@ -93,6 +108,27 @@ func (r *run) findCompensation(ctx context.Context, void []int) (*compensation, 
 	}
 	c.state.Branches, err = r.branchesOf(branches)
 	return c, err
+}
+
+// isOutdated reports whether this command must not commit a compensation that an earlier one has stored.
+func (r *run) isOutdated(c *compensation, voidDigest string) bool {
+	if r.NoCompensation || r.Compensation != nil && !hasBranches(&c.state, r.Compensation) {
+		return true
+	}
+	stored, isLabelled := c.state.Labels[voidLabel]
+	if !isLabelled { // The void branches can still change until the original has ended.
+		return !r.state.Phase.Finished()
+	}
+	return stored != voidDigest
+}
+
+// digestOfBranches fits in a label, however many branches there are.
+func (r *run) digestOfBranches(indexes []int) string {
+	var ids []txn.BranchID
+	for _, i := range indexes {
+		ids = append(ids, r.state.Branches[i].ID)
+	}
+	return fmt.Sprintf("%x", sha256.Sum256(fmt.Appendf(nil, "%q", ids)))
 }
 
 // hasBranches compares a stored compensation with the requested one.
@@ -180,7 +216,8 @@ func (c *compensation) advance(ctx context.Context, do Do, event txn.Event, want
 func (r *run) reserveCompensation(ctx context.Context, c *compensation) error {
 	if c.state.Phase == txn.PhaseNone {
 		options := txn.Options{Durability: r.state.Opt.Durability, Headers: r.state.Opt.Headers, Timeout: compensationTimeout}
-		spec := txn.Spec{Mode: txn.ModeTCC, Opt: options, Branches: c.state.Branches, Digest: compensatesLabel, Labels: map[string]string{compensatesLabel: string(r.state.Gid)}}
+		labels := map[string]string{compensatesLabel: string(r.state.Gid), voidLabel: c.voidDigest}
+		spec := txn.Spec{Mode: txn.ModeTCC, Opt: options, Branches: c.state.Branches, Digest: compensatesLabel, Labels: labels}
 		if err := c.advance(ctx, r.Client, txn.Prepare{Spec: spec}, engine.WantAccepted); err != nil {
 			return err
 		}

@@ -122,7 +122,7 @@ func (r *run) void(ctx context.Context, chosen []int) error {
 				r.state.SecondOp(i, r.state.Phase.Commit()), string(b.ID))
 		}
 	}
-	if err := r.requireNoOtherFailure(chosen); err != nil {
+	if err := r.requireNoOtherCall(chosen); err != nil {
 		return err
 	}
 	if err := r.RequireUpgraded(ctx, true); err != nil {
@@ -163,18 +163,18 @@ func (r *run) void(ctx context.Context, chosen []int) error {
 	return r.compensate(ctx, compensation)
 }
 
-// requireNoOtherFailure refuses a void after which a failing call would keep a commit open.
+// requireNoOtherCall refuses a void unless it ends its commit. A call that has not failed counts too, because it may only be deferred.
 // The void reaches the other regions only with the transaction's end, so a failover would send the voided call after all.
-func (r *run) requireNoOtherFailure(chosen []int) error {
+func (r *run) requireNoOtherCall(chosen []int) error {
 	if len(chosen) == 0 || r.state.Mode != txn.ModeTCC || !r.state.Phase.Commit() {
 		return nil
 	}
 	for i := range r.state.Branches {
 		b := &r.state.Branches[i]
-		isFailing := b.Two.Status == txn.OpPending && b.Two.Fails > 0
-		if (isFailing || b.IsSetAside()) && !slices.Contains(chosen, i) {
-			return r.refuse(txn.CodePhase, "nothing was voided, because branch %q fails too, and would keep the transaction open. "+
-				"Fix that call first, or add it with another --branch", string(b.ID))
+		isPending := b.Two.Status == txn.OpPending && r.state.SecondURL(i) != ""
+		if isPending && !slices.Contains(chosen, i) {
+			return r.refuse(txn.CodePhase, "nothing was voided, because branch %q is pending too, and would keep the transaction open. "+
+				"Let that call succeed first, with lockstep tx retry, or add it with another --branch", string(b.ID))
 		}
 	}
 	return nil

@@ -51,9 +51,49 @@ func TestDiscardingAMessageVoidsNoOtherCall(t *testing.T) {
 func TestNoVoidIsStoredInACommitThatWouldStayOpen(t *testing.T) {
 	f := newFixture(t)
 	f.begin(txn.Execute{Spec: txn.Spec{Mode: txn.ModeTCC, Branches: []txn.Branch{{ID: "credit", Confirm: "typo"}, {ID: "hook", Confirm: "typo", Message: true}}}})
-	f.end(Request{Action: Void, Unverified: true, NoCompensation: true, Branches: []string{"credit"}}, false, txn.PhaseCommitting, `branch "hook" fails too`)
+	f.end(Request{Action: Void, Unverified: true, NoCompensation: true, Branches: []string{"credit"}}, false, txn.PhaseCommitting, `branch "hook" is pending too`)
+	f.state.Branches[1].Two.Fails = 0 // A deferred call, such as one behind an open breaker, has not failed.
+	f.end(Request{Action: Void, Unverified: true, NoCompensation: true, Branches: []string{"credit"}}, false, txn.PhaseCommitting, `branch "hook" is pending too`)
 	if f.state.IsVoid(0) {
 		t.Fatal("the credit is void, but a failover would post it")
 	}
 	f.end(Request{Action: Void, Unverified: true, NoCompensation: true, Branches: []string{"credit", "hook"}}, true, txn.PhaseCommitted, `branch "hook" is void`)
+}
+
+// An interrupted command has stored the refund of a lost credit. The debit is then voided too, so nobody is owed anything.
+func TestACompensationForOtherVoidBranchesIsWithdrawn(t *testing.T) {
+	for _, isLabelled := range []bool{true, false} {
+		f, refund := newFixture(t), newFixture(t)
+		refund.state.Gid = compensationGid("g", 1)
+		original := f.Engine
+		f.Engine = func(ctx context.Context, req engine.Request) (engine.Reply, error) {
+			if req.Gid != refund.state.Gid {
+				return original(ctx, req)
+			}
+			var err error
+			if req.Event != nil {
+				err = refund.step(req.Event)
+			}
+			return engine.Reply{State: refund.state}, err
+		}
+		f.Client = f.Engine
+		f.begin(txn.Execute{Spec: txn.Spec{Mode: txn.ModeTCC, Branches: []txn.Branch{{ID: "debit", Confirm: "typo"}, {ID: "credit", Confirm: "typo"}}}})
+		interrupted := run{Ender: &f.Ender, Request: Request{Compensation: []Branch{{ID: "refund", Confirm: "refund"}}}, state: f.state}
+		stored, err := interrupted.findCompensation(t.Context(), []int{1})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := interrupted.reserveCompensation(t.Context(), stored); err != nil {
+			t.Fatal(err)
+		}
+		if !isLabelled {
+			delete(refund.state.Labels, voidLabel)
+		}
+
+		f.end(Request{Action: Void, Unverified: true, DryRun: true}, true, txn.PhaseCommitting, "would abort the compensation")
+		f.end(Request{Action: Void, Unverified: true}, true, txn.PhaseCommitted, "aborted the compensation")
+		if refund.state.Phase != txn.PhaseAborted {
+			t.Errorf("the refund is %s", refund.state.Phase)
+		}
+	}
 }
