@@ -85,8 +85,9 @@ func Dispensable(region string, regions []Health) (names []string) {
 
 // setAside applies to the watcher's region while it is not current.
 //
-// It names the databases that are dead there. If the region is not covered, it also names those that it cannot copy, because they
-// are dead in every current region. It leaves out one whose replica is known to be outdated, because this one may have the only intact data.
+// It names the databases that are dead there. It also names those that it must copy and cannot, because they are dead in every
+// current region. A covered region must copy only its outdated databases.
+// It leaves out one whose replica is known to be outdated, because this one may have the only intact data.
 func (v *View) setAside() Action {
 	if !v.Roster.Checkpoints || v.isInvolved(v.Self) {
 		return Action{}
@@ -97,7 +98,8 @@ func (v *View) setAside() Action {
 	var names []string
 	for _, name := range slices.Sorted(maps.Keys(self.ownParts())) {
 		isDead := self.hasLongLacked(name) && slices.Contains(dispensable, name)
-		lacksSource := !v.Roster.Regions[v.Self].Covered && !slices.ContainsFunc(current, func(h Health) bool {
+		mustCopy := !v.Roster.Regions[v.Self].Covered || self.probesShow(name, Outdated)
+		lacksSource := mustCopy && !slices.ContainsFunc(current, func(h Health) bool {
 			return !h.hasLongLacked(name) || !slices.Contains(Dispensable(h.Name, v.Regions), name)
 		})
 		hasReplica := slices.ContainsFunc(current, func(h Health) bool { return !h.probesShow(name, Outdated) })

@@ -26,6 +26,7 @@ func TestWhichDatabasesAreSetAside(t *testing.T) {
 		"its replica is outdated":          {state{own: Down, others: Outdated, lasts: SetAsideAfter}, ""},
 		"its source is dead":               {state{others: Down, lasts: SetAsideAfter}, "bonus"},
 		"the arbiter stands in for a dead source": {state{others: Down, isCovered: true, lasts: SetAsideAfter}, ""},
+		"it is blank, and its source is dead":     {state{own: Outdated, others: Down, isCovered: true, lasts: SetAsideAfter}, "bonus"},
 	} {
 		v := healthyView()
 		v.Roster.Checkpoints, v.Roster.Regions["east"] = true, Member{Covered: c.isCovered}
