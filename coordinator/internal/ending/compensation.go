@@ -221,6 +221,9 @@ func (r *run) reserveCompensation(ctx context.Context, c *compensation) error {
 		if err := c.advance(ctx, r.Client, txn.Prepare{Spec: spec}, engine.WantAccepted); err != nil {
 			return err
 		}
+		if c.state.Labels[voidLabel] != c.voidDigest { // The Prepare was taken for a repeat.
+			return r.refuse(txn.CodePhase, "another command has just stored the compensation %q for other void branches; wait for that command, and then repeat this one", string(c.state.Gid))
+		}
 	}
 	r.result.Compensation = string(c.state.Gid)
 	if c.state.Phase != txn.PhasePrepared || c.state.Stopped {

@@ -2,6 +2,8 @@ package ending
 
 import (
 	"context"
+	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
@@ -60,30 +62,41 @@ func TestNoVoidIsStoredInACommitThatWouldStayOpen(t *testing.T) {
 	f.end(Request{Action: Void, Unverified: true, NoCompensation: true, Branches: []string{"credit", "hook"}}, true, txn.PhaseCommitted, `branch "hook" is void`)
 }
 
+// withTwoFailingConfirms returns a commit, and its first compensation, which is not stored yet.
+func withTwoFailingConfirms(t *testing.T) (f, refund *fixture) {
+	f, refund = newFixture(t), newFixture(t)
+	refund.state.Gid = compensationGid("g", 1)
+	original := f.Engine
+	f.Engine = func(ctx context.Context, req engine.Request) (engine.Reply, error) {
+		if req.Gid != refund.state.Gid {
+			return original(ctx, req)
+		}
+		var err error
+		if req.Event != nil {
+			err = refund.step(req.Event)
+		}
+		return engine.Reply{State: refund.state}, err
+	}
+	f.Client = f.Engine
+	f.begin(txn.Execute{Spec: txn.Spec{Mode: txn.ModeTCC, Branches: []txn.Branch{{ID: "debit", Confirm: "typo"}, {ID: "credit", Confirm: "typo"}}}})
+	return f, refund
+}
+
+// planRefund begins a command that voids some branches, and returns its next step, which stores the compensation.
+func (f *fixture) planRefund(void ...int) (store func() error) {
+	command := run{Ender: &f.Ender, Request: Request{Compensation: []Branch{{ID: "refund", Confirm: "refund"}}}, state: f.state}
+	planned, err := command.findCompensation(f.t.Context(), void)
+	if err != nil {
+		f.t.Fatal(err)
+	}
+	return func() error { return command.reserveCompensation(f.t.Context(), planned) }
+}
+
 // An interrupted command has stored the refund of a lost credit. The debit is then voided too, so nobody is owed anything.
 func TestACompensationForOtherVoidBranchesIsWithdrawn(t *testing.T) {
 	for _, isLabelled := range []bool{true, false} {
-		f, refund := newFixture(t), newFixture(t)
-		refund.state.Gid = compensationGid("g", 1)
-		original := f.Engine
-		f.Engine = func(ctx context.Context, req engine.Request) (engine.Reply, error) {
-			if req.Gid != refund.state.Gid {
-				return original(ctx, req)
-			}
-			var err error
-			if req.Event != nil {
-				err = refund.step(req.Event)
-			}
-			return engine.Reply{State: refund.state}, err
-		}
-		f.Client = f.Engine
-		f.begin(txn.Execute{Spec: txn.Spec{Mode: txn.ModeTCC, Branches: []txn.Branch{{ID: "debit", Confirm: "typo"}, {ID: "credit", Confirm: "typo"}}}})
-		interrupted := run{Ender: &f.Ender, Request: Request{Compensation: []Branch{{ID: "refund", Confirm: "refund"}}}, state: f.state}
-		stored, err := interrupted.findCompensation(t.Context(), []int{1})
-		if err != nil {
-			t.Fatal(err)
-		}
-		if err := interrupted.reserveCompensation(t.Context(), stored); err != nil {
+		f, refund := withTwoFailingConfirms(t)
+		if err := f.planRefund(1)(); err != nil {
 			t.Fatal(err)
 		}
 		if !isLabelled {
@@ -95,5 +108,17 @@ func TestACompensationForOtherVoidBranchesIsWithdrawn(t *testing.T) {
 		if refund.state.Phase != txn.PhaseAborted {
 			t.Errorf("the refund is %s", refund.state.Phase)
 		}
+	}
+}
+
+func TestConcurrentVoidsOfOtherBranchesShareNoCompensation(t *testing.T) {
+	f, refund := withTwoFailingConfirms(t)
+	first, second := f.planRefund(0, 1), f.planRefund(1)
+	if err := first(); err != nil {
+		t.Fatal(err)
+	}
+	refund.state.Stopped = false // The second command stores its own before the first has stopped it.
+	if err := second(); !strings.Contains(fmt.Sprint(err), "another command") {
+		t.Errorf("got %v", err)
 	}
 }
