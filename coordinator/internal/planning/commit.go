@@ -86,10 +86,11 @@ func (p *Planner) commit(ctx context.Context, req engine.Request, submit txn.Sub
 // checkOpen returns the labels that tell the state machine what was checked.
 func (p *Planner) checkOpen(ctx context.Context, s *txn.State) (map[string]string, error) {
 	owners := p.Owners() // The check uses these or later ones.
-	labels := map[string]string{txn.HomesLabel: homeEpochs(owners, homesOf(p.Participants(), owners, s))}
+	homes := homesOf(p.Participants(), owners, s)
+	labels := map[string]string{txn.HomesLabel: homeEpochs(owners, homes)}
 	isBalanced, err := p.checkCommit(ctx, p.Participants(), s)
 	if err != nil {
-		return labels, err
+		return labels, p.unlessHomesMoved(ctx, owners, homes, err)
 	}
 	if !p.Owners()[slot.Of(string(s.Gid))].MayLackCommits() {
 		return labels, p.checkReserved(ctx, s)

@@ -27,6 +27,8 @@ type replicatedFixture struct {
 	requests int
 	// posted has the ids of the branches that a failed region has posted.
 	posted []string
+	// arriving names a branch whose hold arrives with its slot, just after the home has said that it lacks the slot.
+	arriving string
 }
 
 func newReplicatedFixture(t *testing.T) *replicatedFixture {
@@ -59,6 +61,9 @@ func (f *replicatedFixture) serve(w http.ResponseWriter, r *http.Request) {
 			}
 		}
 		answer = found
+	case r.URL.Path == protocol.State && f.arriving != "":
+		answer = []map[string]any{{"slot": slot.Of("g"), "here": false}}
+		f.holds[f.arriving], f.arriving = held(""), ""
 	case r.URL.Path == protocol.Fence:
 	case r.URL.Path == "/spend/hold":
 		w.WriteHeader(http.StatusConflict)
@@ -156,6 +161,29 @@ func TestACommitNeedsAMatchingHoldForEachBranch(t *testing.T) {
 		case c.reason != "" && (!isRefusal || !strings.Contains(refusal.Text, c.reason) || f.state.Phase != txn.PhaseAborting || f.state.Reason != refusal.Reason):
 			t.Errorf("%s: it is %s: %v, want %q", name, f.state.Phase, err, c.reason)
 		}
+	}
+}
+
+func TestACommitWaitsForATryThatIsMovingToAnOlderParticipant(t *testing.T) {
+	f := newReplicatedFixture(t)
+	f.isOlder, f.arriving = true, "debit"
+	f.store(branchAt("debit", "lockstep://r/spend"))
+	if err := f.send(commitEvent); err != nil || f.state.Phase != txn.PhaseCommitting {
+		t.Errorf("it is %s: %v", f.state.Phase, err)
+	}
+}
+
+func TestADeposedHomeAbortsNoCommit(t *testing.T) {
+	f := newReplicatedFixture(t)
+	f.store(branchAt("debit", "lockstep://r/spend"))
+	f.planner.ConfirmOwners = func(context.Context, *slot.Map, ...int) error {
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		f.holds["debit"] = held("") // The next check reaches the new home.
+		return errors.New("the slot has moved")
+	}
+	if err := f.send(commitEvent); err != nil || f.state.Phase != txn.PhaseCommitting {
+		t.Errorf("it is %s: %v", f.state.Phase, err)
 	}
 }
 

@@ -2,6 +2,7 @@ package planning
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 
@@ -27,6 +28,24 @@ func (p *Planner) confirmingAbsence(next Do) Do {
 		}
 		return reply, err
 	}
+}
+
+// unlessHomesMoved returns the failure of a commit check. One that would abort the transaction needs the arbiter's confirmation,
+// because a deposed home lacks the holds that the client has made at the new one.
+func (p *Planner) unlessHomesMoved(ctx context.Context, owners *slot.Map, homes []*home, failure error) error {
+	if _, mustAbort := errors.AsType[unconfirmableError](failure); !mustAbort || p.ConfirmOwners == nil {
+		return failure
+	}
+	var slots []int
+	for _, h := range homes {
+		for _, b := range h.query.Branches {
+			slots = append(slots, b.Slot)
+		}
+	}
+	if doubt := p.ConfirmOwners(ctx, owners, slots...); doubt != nil {
+		return fmt.Errorf("confirm the homes of its accounts: %w", doubt)
+	}
+	return failure
 }
 
 // homeEpochs returns the value of txn.HomesLabel for holds that are read at these owners.

@@ -178,10 +178,41 @@ func isUnserved(err error) bool {
 }
 
 // askOlderHome reads the barrier of a participant that cannot compare holds. It shows whether a try has succeeded, but not its payload.
-func (p *Planner) askOlderHome(ctx context.Context, client protocol.Client, h *home) (answer protocol.CommitAnswer, _ error) {
+func (p *Planner) askOlderHome(ctx context.Context, client protocol.Client, h *home) (protocol.CommitAnswer, error) {
 	if _, wasWarned := p.warned.LoadOrStore(h.participant.Name, true); !wasWarned {
 		p.Log.Warn("a replicated participant does not serve "+protocol.Confirmable+", so commits cannot compare its holds with their branches; upgrade it", "participant", h.participant.Name)
 	}
+	answer, err := inspectTries(ctx, client, h)
+	isMissing := func(report protocol.HoldReport) bool { return report.Verdict == protocol.HoldMissing }
+	if err != nil || !slices.ContainsFunc(answer.Branches, isMissing) {
+		return answer, err
+	}
+	// A try arrives with its account's slot, and its row then stays. Only a read after that arrival shows that it is missing.
+	if err := requireArrived(ctx, client, h); err != nil {
+		return answer, err
+	}
+	return inspectTries(ctx, client, h)
+}
+
+// requireArrived fails if a database says that it is not the home of a queried branch's account.
+func requireArrived(ctx context.Context, client protocol.Client, h *home) error {
+	var fences []struct {
+		Slot int
+		Here bool
+	}
+	if err := client.Get(ctx, protocol.State, &fences); err != nil && !isUnserved(err) {
+		return fmt.Errorf("read which accounts have their home there: %w", err)
+	}
+	for _, fence := range fences {
+		isQueried := slices.ContainsFunc(h.query.Branches, func(b protocol.QueriedBranch) bool { return b.Slot == fence.Slot })
+		if isQueried && !fence.Here {
+			return fmt.Errorf("the accounts of slot %d have not arrived", fence.Slot)
+		}
+	}
+	return nil
+}
+
+func inspectTries(ctx context.Context, client protocol.Client, h *home) (answer protocol.CommitAnswer, _ error) {
 	keys := make([]protocol.BranchKey, len(h.branches))
 	for i, b := range h.query.Branches {
 		keys[i] = protocol.BranchKey{Gid: h.query.Gid, Branch: b.ID}
