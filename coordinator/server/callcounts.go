@@ -212,6 +212,7 @@ func (p *partCounter) observe() ([]survival.Part, map[string]int) {
 		if cause, isProbed := p.causes.Load(callcount.Key{Kind: part.Kind, Region: part.Region, Name: part.Name}); isProbed {
 			parts[i].Cause = cause.(survival.Cause)
 			parts[i].Spared = ownDatabases{p.s}.isSpared(part.Name)
+			parts[i].LacksData = ownDatabases{p.s}.lacksData(part.Name)
 		}
 	}
 	if p.s.regions.mayBeOutdated.Load() {

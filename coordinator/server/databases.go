@@ -6,6 +6,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/internal/participantstore"
 	"github.com/lockstep-tx/lockstep/region/registry"
+	"github.com/lockstep-tx/lockstep/region/storecheck"
 )
 
 // ownDatabases implements place.Databases from the witness and the watcher's probes. Both are built after the place.
@@ -46,6 +47,20 @@ func (o ownDatabases) isSpared(name string) bool {
 	}
 	replicas := s.databases.Replicas()
 	return replicas.IsIncomplete(participantstore.Site{Region: s.cfg.Region, Database: name}) || replicas.MaySkip(s.cfg.Region, table.Named(name), o.isDown(name))
+}
+
+// lacksData is survival.Part.LacksData. A database that has only restarted may be the last intact copy, and does not count.
+func (o ownDatabases) lacksData(name string) bool {
+	site := participantstore.Site{Region: o.s.cfg.Region, Database: name}
+	witness := o.s.databases
+	problem := witness.Problems()[site]
+	if problem == nil {
+		return false
+	}
+	if problem.Cause == storecheck.Recovering {
+		return !witness.IsIntact(witness.Bindings()[site].ID)
+	}
+	return slices.Contains([]storecheck.Cause{storecheck.Empty, storecheck.Foreign, storecheck.Behind}, problem.Cause)
 }
 
 // isAbandoned reports whether a region with slots serves without a participant that is dead everywhere.

@@ -46,6 +46,10 @@ func (h *Health) spares(participant string) bool {
 	return slices.ContainsFunc(h.ownParts()[participant], func(p Part) bool { return p.Spared })
 }
 
+func (h *Health) lacksData(participant string) bool {
+	return slices.ContainsFunc(h.ownParts()[participant], func(p Part) bool { return p.LacksData })
+}
+
 func (h *Health) sparesAny() bool {
 	return slices.ContainsFunc(slices.Collect(maps.Keys(h.ownParts())), h.spares)
 }
@@ -86,7 +90,7 @@ func Dispensable(region string, regions []Health) (names []string) {
 // setAside applies to the watcher's region while it is not current.
 //
 // It names the databases that are dead there. It also names those that it must copy and cannot, because they are dead in every
-// current region. A covered region must copy only its outdated databases.
+// current region. A covered region must copy only the databases that have lost data.
 // It leaves out one whose replica is known to be outdated, because this one may have the only intact data.
 func (v *View) setAside() Action {
 	if !v.Roster.Checkpoints || v.isInvolved(v.Self) {
@@ -98,7 +102,7 @@ func (v *View) setAside() Action {
 	var names []string
 	for _, name := range slices.Sorted(maps.Keys(self.ownParts())) {
 		isDead := self.hasLongLacked(name) && slices.Contains(dispensable, name)
-		mustCopy := !v.Roster.Regions[v.Self].Covered || self.probesShow(name, Outdated)
+		mustCopy := !v.Roster.Regions[v.Self].Covered || self.lacksData(name)
 		lacksSource := mustCopy && !slices.ContainsFunc(current, func(h Health) bool {
 			return !h.hasLongLacked(name) || !slices.Contains(Dispensable(h.Name, v.Regions), name)
 		})

@@ -11,6 +11,7 @@ func TestWhichDatabasesAreSetAside(t *testing.T) {
 		isBusiest   bool
 		isCovered   bool
 		isWestDead  bool
+		lacksData   bool
 		lasts       time.Duration
 	}
 	for name, c := range map[string]struct {
@@ -25,8 +26,9 @@ func TestWhichDatabasesAreSetAside(t *testing.T) {
 		"the busiest before west has died": {state{own: Down, isBusiest: true, isWestDead: true, lasts: SetAsideAfter}, ""},
 		"its replica is outdated":          {state{own: Down, others: Outdated, lasts: SetAsideAfter}, ""},
 		"its source is dead":               {state{others: Down, lasts: SetAsideAfter}, "bonus"},
-		"the arbiter stands in for a dead source": {state{others: Down, isCovered: true, lasts: SetAsideAfter}, ""},
-		"it is blank, and its source is dead":     {state{own: Outdated, others: Down, isCovered: true, lasts: SetAsideAfter}, "bonus"},
+		"the arbiter stands in for a dead source":       {state{others: Down, isCovered: true, lasts: SetAsideAfter}, ""},
+		"it is blank, and its source is dead":           {state{own: Outdated, lacksData: true, others: Down, isCovered: true, lasts: SetAsideAfter}, "bonus"},
+		"it has only restarted, and its source is dead": {state{own: Outdated, others: Down, isCovered: true, lasts: SetAsideAfter}, ""},
 	} {
 		v := healthyView()
 		v.Roster.Checkpoints, v.Roster.Regions["east"] = true, Member{Covered: c.isCovered}
@@ -38,6 +40,7 @@ func TestWhichDatabasesAreSetAside(t *testing.T) {
 				{Kind: Participant, Region: region, Name: "bonus", Cause: bonus}, {Kind: Participant, Region: region, Name: "wallets"}}}
 		}
 		reports := []Report{report("east", c.own), report("west", c.others)}
+		reports[0].Parts[0].LacksData = c.lacksData
 		reports[1].Usage = map[string]int{"wallets": 10, "bonus": 1}
 		if c.isBusiest {
 			reports[1].Usage["bonus"] = 11
