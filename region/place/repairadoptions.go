@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
+	"golang.org/x/time/rate"
 
 	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
@@ -27,6 +28,7 @@ const (
 // repairAdoptions runs after each adoption, which includes the one after a start, and repeats until no such account is left.
 func (p *Place) repairAdoptions(ctx context.Context) {
 	var retryAt time.Time
+	warning := rate.Sometimes{Interval: time.Minute} // Beside a dead participant, an adoption is repeated every second.
 	for pause := time.Second; ; {
 		if !delay.Wait(ctx, clock.UntilTick(time.Second)) {
 			return
@@ -38,7 +40,9 @@ func (p *Place) repairAdoptions(ctx context.Context) {
 		}
 		retryAt = time.Time{}
 		if err := p.repairParticipants(ctx); err != nil && ctx.Err() == nil {
-			p.cfg.Log.Warn("could not check or repair the accounts that a handover has blocked; retrying", "in", pause, "err", err)
+			warning.Do(func() {
+				p.cfg.Log.Warn("could not check or repair the accounts that a handover has blocked; retrying", "in", pause, "err", err)
+			})
 			retryAt = time.Now().Add(pause)
 			pause = min(2*pause, longestRepairPause)
 		}
