@@ -7,6 +7,8 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/lockstep-tx/lockstep/chaos/history"
 	"github.com/lockstep-tx/lockstep/chaos/internal/bench"
@@ -114,7 +116,11 @@ func (p *player) transferBetweenCustomers(ctx context.Context, o *order, region 
 	if p.hasStanding(outsideService) {
 		tx.Messages = []client.Message{p.standing.receiver.messageOf(o.Key)}
 	}
-	return outcome(p.standing.coordinators[region].Execute(ctx, tx, client.Decided))
+	state, err := p.standing.coordinators[region].Execute(ctx, tx, client.Decided)
+	if isStoppedBySuite := ctx.Err() != nil && status.Code(err) == codes.Canceled; isStoppedBySuite { // No coordinator has answered.
+		return history.None, err
+	}
+	return outcome(state, err)
 }
 
 // addCustomerBalances reads a region's own table. It asks the sidecar for the account whose row that table must lack.
