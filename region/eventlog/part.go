@@ -27,6 +27,8 @@ type part struct {
 	broken  map[int]string // slots whose next event does not continue the chain
 	bounds  map[int]Bound  // the cuts that are known; never forgotten
 	skipped map[int]bool   // slots whose saved position is past events that the journal lacks
+	// early counts the events that were appended to each slot before this process had started to publish it.
+	early map[int]int
 
 	writeErr error // result of the last write to Kafka
 }
@@ -35,7 +37,7 @@ func newPart(n int) *part {
 	return &part{
 		n: n, signal: make(chan struct{}, 1), active: map[int]bool{}, heads: map[int]record.Head{}, known: map[int]uint64{},
 		pending: map[int]map[uint64]record.Event{}, read: map[int]bool{}, dirty: map[int]bool{}, moved: map[int]bool{},
-		broken: map[int]string{}, bounds: map[int]Bound{}, skipped: map[int]bool{},
+		broken: map[int]string{}, bounds: map[int]Bound{}, skipped: map[int]bool{}, early: map[int]int{},
 	}
 }
 
@@ -66,6 +68,7 @@ func (t *part) add(events []record.Event) {
 		}
 		t.known[n] = max(t.known[n], seq) // also while begin looks how far the journal is
 		if !t.active[n] {
+			t.early[n]++
 			continue // whoever publishes it finds them in the journal
 		}
 		if seq <= t.heads[n].Seq || t.read[n] {
@@ -164,6 +167,7 @@ func (p *Publisher) begin(ctx context.Context, t *part) error {
 			t.rewind(b)
 		}
 		t.active[n] = true
+		delete(t.early, n)
 	}
 	t.mu.Unlock()
 	p.searchOften() // The previous holder may still be appending.
@@ -184,6 +188,20 @@ func (p *Publisher) Starting() (slots []int) {
 	return slots
 }
 
+// AwaitingStart counts the events that this process has appended to its Starting slots.
+func (p *Publisher) AwaitingStart() (events int) {
+	for _, t := range p.parts {
+		t.mu.Lock()
+		for n, appended := range t.early {
+			if p.cfg.Publishes(n) {
+				events += appended
+			}
+		}
+		t.mu.Unlock()
+	}
+	return events
+}
+
 // reassign releases a partition's slots that are no longer this process's, and returns those that it has yet to start.
 func (p *Publisher) reassign(t *part) (gained []int) {
 	t.mu.Lock()
@@ -198,6 +216,8 @@ func (p *Publisher) reassign(t *part) (gained []int) {
 			gained = append(gained, n)
 		case !mine && t.active[n]:
 			t.release(n)
+		case !mine:
+			delete(t.early, n)
 		}
 	}
 	if len(t.active) == 0 {

@@ -34,3 +34,19 @@ func TestANewHolderCatchesUpWithThePreviousOne(t *testing.T) {
 	}
 	until(t, r, func([]Message, Chunk) bool { return slices.Contains(p.Heads(), late) })
 }
+
+// A status of 0 tells an operator that the region can be stopped without a loss.
+func TestEventsAreUnpublishedWhileTheirSlotStarts(t *testing.T) {
+	s, n := &source{}, slot.Of("{a}")
+	cfg := s.config(Kafka{Brokers: []string{"127.0.0.1:1"}, Region: "east"})
+	cfg.Publishes = func(other int) bool { return other == n }
+	p := NewPublisher(cfg)
+	defer p.link.close()
+	p.Appended(slices.Concat(s.add("a", 3), s.add("another process publishes this", 2)))
+	if got := p.Unpublished(); got != 3 {
+		t.Errorf("before the start, %d events are unpublished, want 3", got)
+	}
+	if err := p.begin(t.Context(), p.parts[n%len(p.parts)]); err != nil || p.Unpublished() != 3 {
+		t.Errorf("after the start, %d events are unpublished, want 3: %v", p.Unpublished(), err)
+	}
+}

@@ -130,7 +130,7 @@ func (p *Publisher) Appended(events []record.Event) {
 
 // Unpublished is how many events of this process's partitions the journal is known to have that Kafka has not acknowledged.
 func (p *Publisher) Unpublished() int {
-	sum := 0
+	sum := p.AwaitingStart() // It is read first, so a slot that starts meanwhile is not missed.
 	for _, t := range p.parts {
 		t.mu.Lock()
 		for n, seq := range t.known {

@@ -60,7 +60,7 @@ func TestAJournalAnswersForItsChains(t *testing.T) {
 		t.Fatalf("%d %s", code, b)
 	}
 	code, b = get("/v1/region/heads")
-	if a, err := decodeAnswer(b); code != 200 || err != nil || a.live.Unpublished != 0 || len(a.heads) != 0 {
+	if a, err := decodeAnswer(b); code != 200 || err != nil || a.live.Unpublished != 600 || len(a.heads) != 0 {
 		t.Fatalf("%d %+v %v", code, a, err)
 	}
 }
