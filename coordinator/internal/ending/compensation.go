@@ -83,31 +83,81 @@ func (r *run) findCompensation(ctx context.Context, void []int) (*compensation, 
 		return nil, err
 	}
 	voidDigest := r.digestOfBranches(lost)
-	if c.state.Phase == txn.PhasePrepared && r.isOutdated(c, voidDigest) {
-		if !r.DryRun {
-			if err := r.dropCompensation(ctx); err != nil {
-				return nil, err
-			}
-			return r.findCompensation(ctx, void)
+	isReplaced := c.state.Phase == txn.PhasePrepared && r.isOutdated(c, voidDigest)
+	if c.state.Phase != txn.PhaseNone && !isReplaced {
+		if err := r.requireFitting(ctx, c, lost, kept); err != nil {
+			return nil, err
 		}
-		r.note("would abort the compensation %q", string(c.state.Gid))
-		c = &compensation{state: txn.State{Gid: compensationGid(r.state.Gid, c.attempt+1)}}
+		return c, nil
+	}
+	branches, err := r.planCompensation(ctx, lost, kept) // It comes first, so that a mistyped request withdraws nothing.
+	if err != nil {
+		return nil, err
 	}
 	switch {
-	case c.state.Phase != txn.PhaseNone:
-		return c, nil
-	case r.NoCompensation, r.Compensation == nil && (len(lost) == 0 || len(kept) == 0):
+	case isReplaced && r.DryRun:
+		r.note("would abort the compensation %q", string(c.state.Gid))
+		c.state = txn.State{Gid: compensationGid(r.state.Gid, c.attempt+1)}
+	case isReplaced:
+		if err := r.withdrawOutdated(ctx, c); err != nil {
+			return nil, err
+		}
+		return r.findCompensation(ctx, void)
+	}
+	if len(branches) == 0 {
 		return nil, nil
 	}
-	c.voidDigest = voidDigest
-	branches := r.Compensation
-	if branches == nil {
-		if branches, err = r.reverseTransfer(ctx, lost, kept); err != nil {
-			return nil, r.refuse(txn.CodeInvalid, "its compensation cannot be derived, because %v. Pass --compensation FILE, or --no-compensation", err)
-		}
+	c.state.Branches, c.voidDigest = branches, voidDigest
+	return c, nil
+}
+
+// planCompensation returns the branches that this command would store, if any.
+func (r *run) planCompensation(ctx context.Context, lost, kept []int) ([]txn.Branch, error) {
+	switch {
+	case r.NoCompensation:
+		return nil, nil
+	case r.Compensation != nil:
+		return r.branchesOf(r.Compensation)
+	case len(lost) == 0 || len(kept) == 0:
+		return nil, nil
 	}
-	c.state.Branches, err = r.branchesOf(branches)
-	return c, err
+	derived, err := r.reverseTransfer(ctx, lost, kept)
+	if err != nil {
+		return nil, r.refuse(txn.CodeInvalid, "its compensation cannot be derived, because %v. Pass --compensation FILE, or --no-compensation", err)
+	}
+	return r.branchesOf(derived)
+}
+
+// requireFitting checks a compensation that an older release has stored, and that the operator has not named.
+// That release kept it when a later command voided other branches, so it may refund a debit that was never posted.
+func (r *run) requireFitting(ctx context.Context, c *compensation, lost, kept []int) error {
+	_, isLabelled := c.state.Labels[voidLabel]
+	if isLabelled || c.state.Phase != txn.PhasePrepared || r.Compensation != nil {
+		return nil
+	}
+	derived, err := r.reverseTransfer(ctx, lost, kept)
+	if err == nil && !hasBranches(&c.state, derived) {
+		err = errors.New("the void branch needs another")
+	}
+	if err != nil {
+		return r.refuse(txn.CodePhase, "an older release has stored the compensation %q, and it cannot be confirmed, because %v. "+
+			"Check it with lockstep tx show, and pass --compensation FILE or --no-compensation", string(c.state.Gid), err)
+	}
+	return nil
+}
+
+// withdrawOutdated aborts a compensation, unless it is this command's own view that is outdated.
+// A void ends every pending call, so two commands that see the same pending calls void the same branches.
+func (r *run) withdrawOutdated(ctx context.Context, c *compensation) error {
+	current, err := r.Engine(ctx, engine.Request{Gid: r.state.Gid, Want: engine.WantAccepted})
+	if err != nil {
+		return fmt.Errorf("read the transaction again: %w", err)
+	}
+	hasSameStatus := func(a, b txn.Branch) bool { return a.Two.Status == b.Two.Status }
+	if !slices.EqualFunc(current.State.Branches, r.state.Branches, hasSameStatus) {
+		return r.refuse(txn.CodePhase, "one of its calls has ended meanwhile, so nothing was changed; check it with lockstep tx show, and repeat the command")
+	}
+	return r.abortCompensation(ctx, c)
 }
 
 // isOutdated reports whether this command must not commit a compensation that an earlier one has stored.
@@ -221,8 +271,8 @@ func (r *run) reserveCompensation(ctx context.Context, c *compensation) error {
 		if err := c.advance(ctx, r.Client, txn.Prepare{Spec: spec}, engine.WantAccepted); err != nil {
 			return err
 		}
-		if c.state.Labels[voidLabel] != c.voidDigest { // The Prepare was taken for a repeat.
-			return r.refuse(txn.CodePhase, "another command has just stored the compensation %q for other void branches; wait for that command, and then repeat this one", string(c.state.Gid))
+		if r.isOutdated(c, c.voidDigest) || c.state.Labels[voidLabel] == "" { // The Prepare was taken for a repeat.
+			return r.refuse(txn.CodePhase, "another command has just stored a different compensation %q; wait for that command, and then repeat this one", string(c.state.Gid))
 		}
 	}
 	r.result.Compensation = string(c.state.Gid)
@@ -264,6 +314,10 @@ func (r *run) dropCompensation(ctx context.Context) error {
 	if err != nil || c.state.Phase != txn.PhasePrepared {
 		return err
 	}
+	return r.abortCompensation(ctx, c)
+}
+
+func (r *run) abortCompensation(ctx context.Context, c *compensation) error {
 	if err := c.advance(ctx, r.Engine, txn.Retry{}, engine.WantAccepted); err != nil {
 		return err
 	}

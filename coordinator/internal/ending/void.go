@@ -137,9 +137,12 @@ func (r *run) void(ctx context.Context, chosen []int) error {
 		return err
 	}
 	if !r.state.Phase.Finished() {
-		if err := r.storeVoid(ctx, chosen, compensation); err != nil {
-			return err
-		}
+		err = r.storeVoid(ctx, chosen, compensation)
+	} else if compensation != nil { // Status must list it even if a later step fails, because it may replace a withdrawn one.
+		err = r.reserveCompensation(ctx, compensation)
+	}
+	if err != nil {
+		return err
 	}
 	if err := r.AwaitReplicated(ctx, r.state.Gid); err != nil {
 		return fmt.Errorf("it has ended, but not every region has its end yet, so nothing is compensated; repeat the command: %w", err)

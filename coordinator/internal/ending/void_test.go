@@ -2,7 +2,9 @@ package ending
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -82,9 +84,11 @@ func withTwoFailingConfirms(t *testing.T) (f, refund *fixture) {
 	return f, refund
 }
 
+var refundFile = []Branch{{ID: "refund", Confirm: "refund", Payload: []byte("{}")}}
+
 // planRefund begins a command that voids some branches, and returns its next step, which stores the compensation.
 func (f *fixture) planRefund(void ...int) (store func() error) {
-	command := run{Ender: &f.Ender, Request: Request{Compensation: []Branch{{ID: "refund", Confirm: "refund"}}}, state: f.state}
+	command := run{Ender: &f.Ender, Request: Request{Compensation: refundFile}, state: f.state}
 	planned, err := command.findCompensation(f.t.Context(), void)
 	if err != nil {
 		f.t.Fatal(err)
@@ -120,5 +124,68 @@ func TestConcurrentVoidsOfOtherBranchesShareNoCompensation(t *testing.T) {
 	refund.state.Stopped = false // The second command stores its own before the first has stopped it.
 	if err := second(); !strings.Contains(fmt.Sprint(err), "another command") {
 		t.Errorf("got %v", err)
+	}
+}
+
+func TestConcurrentVoidsWithOtherFilesShareNoCompensation(t *testing.T) {
+	f, refund := withTwoFailingConfirms(t)
+	command := run{Ender: &f.Ender, Request: Request{Compensation: []Branch{{ID: "fee", Confirm: "fee", Payload: []byte("{}")}}}, state: f.state}
+	planned, err := command.findCompensation(t.Context(), []int{1})
+	if err := errors.Join(err, f.planRefund(1)()); err != nil {
+		t.Fatal(err)
+	}
+	refund.state.Stopped = false
+	if err := command.reserveCompensation(t.Context(), planned); !strings.Contains(fmt.Sprint(err), "another command") {
+		t.Errorf("got %v", err)
+	}
+}
+
+// An older release has stored the refund of a lost credit, and has kept it when the debit was voided too.
+func TestAnOlderReleasesCompensationIsNotCommittedUnchecked(t *testing.T) {
+	f, refund := withTwoFailingConfirms(t)
+	if err := f.planRefund(1)(); err != nil {
+		t.Fatal(err)
+	}
+	stored := refund.state
+	f.end(Request{Action: Void, Unverified: true}, true, txn.PhaseCommitted, "is void")
+	refund.state = stored
+	delete(refund.state.Labels, voidLabel)
+
+	f.end(Request{Action: Void, Unverified: true}, false, txn.PhaseCommitted, "an older release has stored")
+	f.end(Request{Action: Void, Unverified: true, NoCompensation: true}, true, txn.PhaseCommitted, "aborted the compensation")
+}
+
+func TestAFailingCommandWithdrawsNoCompensation(t *testing.T) {
+	for name, c := range map[string]struct {
+		request     Request
+		isViewStale bool
+	}{
+		"a mistyped file":  {request: Request{Compensation: []Branch{{Confirm: "refund"}}}},
+		"an outdated view": {isViewStale: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f, refund := withTwoFailingConfirms(t)
+			command := run{Ender: &f.Ender, Request: c.request, state: f.state}
+			if c.isViewStale {
+				f.state.Branches = slices.Clone(f.state.Branches)
+				f.state.Branches[0].Two.Status = txn.OpDone
+			}
+			if err := f.planRefund(1)(); err != nil {
+				t.Fatal(err)
+			}
+			if _, err := command.findCompensation(t.Context(), []int{0, 1}); err == nil || refund.state.Phase != txn.PhasePrepared {
+				t.Errorf("got %v, and the refund is %s", err, refund.state.Phase)
+			}
+		})
+	}
+}
+
+func TestAReplacedCompensationIsListedAlthoughTheCommandFails(t *testing.T) {
+	f, refund := withTwoFailingConfirms(t)
+	f.end(Request{Action: Void, Unverified: true}, true, txn.PhaseCommitted, "is void")
+	f.AwaitReplicated = func(context.Context, txn.Gid) error { return errors.New("west does not answer") }
+	f.end(Request{Action: Void, Unverified: true, Compensation: refundFile}, false, txn.PhaseCommitted, "repeat the command")
+	if refund.state.Phase != txn.PhasePrepared || !refund.state.Stopped {
+		t.Errorf("the refund is %s, stopped: %t", refund.state.Phase, refund.state.Stopped)
 	}
 }
