@@ -4,8 +4,6 @@
  * Two regions have one replica each, and one slot has the account. Clients may freeze it in either region, and post one debit to it.
  * A region that is put out keeps running and stays covered. Both journals have the debit as soon as it is posted.
  * FAULTS bounds the deaths of databases and the suspicions of regions. A dead database may stay dead.
- *
- * The end of a recovery is one step here, although it writes the arbiter first and the database second.
  */
 #include "common.pml"
 
@@ -14,7 +12,7 @@
 #endif
 
 mtype = {
-	CURRENT, OUT, JOINING, WAITING, RECOVERING, VALID, STALE, MARKED, COPIED, WRITTEN, BEGUN, DELIVERED, STORED,
+	CURRENT, OUT, JOINING, WAITING, RECOVERING, VALID, STALE, MARKED, COPIED, ENDED, WRITTEN, BEGUN, DELIVERED, STORED,
 
 	ADOPT_WHEN_ANSWERING, KEEP_UNCOMPARED, CONFIRM_BEFORE_TAKEOVER, SKIP_POSTING_BY_CACHE, SKIP_FREEZE_BY_CACHE,
 	COPY_WHILE_SKIPPED, SET_LAST_ASIDE, AWAIT_DEAD
@@ -104,7 +102,8 @@ inline recover(r, o) {
 	:: d_step { /* The copy waits until the source has applied the journal. It also sets the fences. */
 		recovery[r] == MARKED && !dead[r] && HAS_SOURCE(r, o) && !OWES(o) ->
 		recovery[r] = COPIED; has[r] = has[r] | has[o]; home[r] = (owner == r -> VALID : 0) }
-	:: d_step { recovery[r] == COPIED && !dead[r] -> recovery[r] = 0; outdated[r] = 0; storeAside(r, 0) }
+	:: d_step { recovery[r] == COPIED -> recovery[r] = ENDED; storeAside(r, 0) }
+	:: d_step { recovery[r] == ENDED && !dead[r] -> recovery[r] = 0; outdated[r] = 0 } /* It is intact, and needs no source. */
 	:: d_step { aside[r] == RECOVERING && (dead[r] || recovery[r] != COPIED && dead[o] || !ALL_CURRENT) -> storeAside(r, WAITING) }
 	fi
 }
@@ -131,7 +130,7 @@ inline inRegion(r, o) {
 	:: d_step { /* The takeover. It starts a recovery's copy again. */
 		roster[r] == CURRENT && roster[o] != CURRENT && owner == o ->
 		owner = r; home[0] = (home[0] -> STALE : 0); home[1] = (home[1] -> STALE : 0);
-		recovery[0] = (recovery[0] -> MARKED : 0); recovery[1] = (recovery[1] -> MARKED : 0) }
+		recovery[0] = (recovery[0] == COPIED -> MARKED : recovery[0]); recovery[1] = (recovery[1] == COPIED -> MARKED : recovery[1]) }
 	:: d_step { owner == r && home[r] != VALID && USABLE(r) && !OWES(r) -> home[r] = VALID }
 	fi
 }

@@ -25,6 +25,7 @@ import (
 type Aside string
 
 const (
+	asideEnded   Aside = ""
 	asideWaiting Aside = "waiting"
 	// asideRecovering means that nothing skips the database any more, and that it is not complete yet.
 	asideRecovering Aside = "recovering"
@@ -170,6 +171,7 @@ func (w *Witness) SuspendAside(ctx context.Context, id string) error {
 }
 
 // EndAside records that a recovery has given a database everything. It fails if that database was set aside again meanwhile.
+// The database then counts as intact, so a recovery that is interrupted before it removes its mark resumes without a source.
 func (w *Witness) EndAside(ctx context.Context, id string, generation int64) error {
 	if err := w.readBindings(ctx); err != nil {
 		return err
@@ -181,7 +183,7 @@ func (w *Witness) EndAside(ctx context.Context, id string, generation int64) err
 	if !slices.ContainsFunc(sitesOf(bindings, id), Replicas(bindings).IsIncomplete) {
 		return nil
 	}
-	return w.storeAside(ctx, bindings, id, "")
+	return w.storeAside(ctx, bindings, id, asideEnded)
 }
 
 func (w *Witness) changeAside(ctx context.Context, id string, from, to Aside, guards ...arbiter.In) error {
@@ -197,11 +199,16 @@ func (w *Witness) changeAside(ctx context.Context, id string, from, to Aside, gu
 
 func (w *Witness) storeAside(ctx context.Context, bindings map[Site]Binding, id string, state Aside, guards ...arbiter.In) error {
 	var rows []arbiter.In
-	generation := w.Position(id).Generation + 1
+	generation := w.Position(id).Generation
 	for _, site := range sitesOf(bindings, id) {
 		b := bindings[site]
-		if b.Aside = state; state == asideWaiting {
-			b.Generation = generation
+		b.Aside = state
+		switch state {
+		case asideWaiting:
+			b.Generation = generation + 1
+		case asideEnded:
+			b.Intact = generation
+		case asideRecovering:
 		}
 		row, err := b.encode(site)
 		if err != nil {

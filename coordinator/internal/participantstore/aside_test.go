@@ -57,9 +57,18 @@ func TestADatabaseThatIsSetAsideTakesNoCallAndNoGenerationUntilItIsResumed(t *te
 	if err := east.EndAside(ctx, id, interrupted); !errors.Is(err, errReplaced) {
 		t.Errorf("the end of a recovery during which work was skipped: %v", err)
 	}
+	if east.IsIntact(id) {
+		t.Error("it counts as intact before its copy is complete")
+	}
 	must(t, east.EndAside(ctx, id, current))
 	if east.Replicas().IsIncomplete(eastBank) {
 		t.Error("it is still set aside")
+	}
+	if !east.IsIntact(id) {
+		t.Error("a recovery that is interrupted now would not resume without an operator")
+	}
+	if _, err := east.NextGeneration(ctx, eastBank, current); err != nil || east.IsIntact(id) {
+		t.Errorf("a later recovery would copy nothing: %v", err)
 	}
 }
 

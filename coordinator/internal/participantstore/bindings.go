@@ -34,7 +34,7 @@ type Binding struct {
 	Generation int64 `json:"generation"`
 	// Token is that of the last entry that did not await a region without slots, or nil.
 	Token *storecheck.Position `json:"token,omitempty"`
-	// Intact is the last generation that was given to a database with every checkpoint, or 0.
+	// Intact is the last generation that was given to a database with every checkpoint, or that has ended its Aside. It may be 0.
 	Intact int64 `json:"intact,omitempty"`
 	// Aside is empty unless the database was set aside, and is not recovered yet.
 	Aside Aside `json:"aside,omitempty"`

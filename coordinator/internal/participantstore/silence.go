@@ -120,7 +120,7 @@ func (w *Witness) storeIntact(ctx context.Context, site Site, generation int64) 
 	}
 }
 
-// IsIntact reports whether a database's latest recovery has begun with every definition, and with everything that this region knew.
+// IsIntact reports whether a database's latest recovery needs no source, because it has every definition and everything that this region knew.
 func (w *Witness) IsIntact(id string) bool {
 	generation := w.Position(id).Generation
 	for _, b := range w.Bindings() {
