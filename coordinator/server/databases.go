@@ -50,7 +50,11 @@ func (o ownDatabases) isSpared(name string) bool {
 }
 
 // lacksData is survival.Part.LacksData. A database that has only restarted may be the last intact copy, and does not count.
+// Every database counts if the region's etcd is empty, because its cover must then end, and each database is copied.
 func (o ownDatabases) lacksData(name string) bool {
+	if _, isEtcdEmpty := o.s.runner.Returning(); isEtcdEmpty {
+		return true
+	}
 	site := participantstore.Site{Region: o.s.cfg.Region, Database: name}
 	witness := o.s.databases
 	problem := witness.Problems()[site]

@@ -87,10 +87,15 @@ func Dispensable(region string, regions []Health) (names []string) {
 	return names
 }
 
+// Passes reports whether a participant passes all of its probes in a region.
+func Passes(region, participant string, regions []Health) bool {
+	return (&View{Regions: regions}).region(region).probesShow(participant, Works)
+}
+
 // setAside applies to the watcher's region while it is not current.
 //
 // It names the databases that are dead there. It also names those that it must copy and cannot, because they are dead in every
-// current region. A covered region must copy only the databases that have lost data.
+// current region. A covered region must copy only the databases that it reports as lacking data.
 // It leaves out one whose replica is known to be outdated, because this one may have the only intact data.
 func (v *View) setAside() Action {
 	if !v.Roster.Checkpoints || v.isInvolved(v.Self) {

@@ -77,6 +77,7 @@ func (s editor) uncoverAt(ctx context.Context, a Actor, region, change string, r
 
 // requireSoundSources fails unless some region is current, and the stores and replicated participants of each current one are accepted.
 // A participant does not count if the covered region rejoins without its database, because no step changes that database.
+// Neither does one of which it has the last replica. No other replica has accepted anything since, and they wait for this one.
 func (s deployment) requireSoundSources(ctx context.Context, roster survival.Roster, covered string) error {
 	s.rejoining = covered
 	left, err := s.spared(ctx)
@@ -88,7 +89,7 @@ func (s deployment) requireSoundSources(ctx context.Context, roster survival.Ros
 		if member.State != survival.Current {
 			continue
 		}
-		if err = s.requireSound(ctx, name, left.skipped); err != nil {
+		if err = s.requireSound(ctx, name, slices.Concat(left.skipped, left.last)); err != nil {
 			return err
 		}
 	}

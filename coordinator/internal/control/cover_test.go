@@ -119,3 +119,24 @@ func TestADeadParticipantKeepsNoCoverOfARegionThatHasSetItAside(t *testing.T) {
 		})
 	}
 }
+
+// West's database waits for east's, which is the last replica. East must not wait for west's in turn.
+func TestADatabaseThatIsSetAsideKeepsNoCoverOfTheRegionWithTheLastReplica(t *testing.T) {
+	t.Parallel()
+	for cause, isEnded := range map[survival.Cause]bool{survival.Works: true, survival.Outdated: false} {
+		s, _ := coveredEast(t, nil, health.Observed(health.Participant, "west", "bonus", errors.New("it is set aside")))
+		s.File.Regions["east"] = topology.Region{}
+		bonus := registry.Participant{Name: "bonus", Placement: registry.Replicated, Endpoints: map[string]string{"east": "http://east", "west": "http://west"}}
+		report := survival.Report{Region: "east", Member: "east-0", Parts: []survival.Part{{Kind: survival.Participant, Region: "east", Name: "bonus", Cause: cause}}}
+		_, asideErr := s.Arbiter.Put(t.Context(), "participant-store", arbiter.Row{Key: "west/bonus", Value: []byte(`{"id":"a","generation":2,"aside":"waiting"}`)})
+		_, reportErr := s.Arbiter.Reports(t.Context(), &report)
+		if err := errors.Join(asideErr, reportErr, registry.Set(t.Context(), s.Arbiter, bonus)); err != nil {
+			t.Fatal(err)
+		}
+		err := s.uncover(t.Context(), Actor{Name: "ann", Direct: true}, "east", "it is seeded")
+		if isRefused := errors.Is(err, errMayBeOnlyCopy); isRefused == isEnded {
+			t.Errorf("cause %q: got %v, want the cover to end: %t", cause, err, isEnded)
+		}
+		requireCover(t, s, !isEnded)
+	}
+}

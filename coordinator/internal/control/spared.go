@@ -21,6 +21,8 @@ type spared struct {
 	skipped []string
 	// unchecked also has those that another region cannot use. They are filled, but not compared or verified.
 	unchecked []string
+	// last are the rejoining region's working databases whose other replicas are all set aside. They need no source.
+	last []string
 }
 
 // spared returns the zero value outside an automatic rejoin.
@@ -49,6 +51,9 @@ func chooseSpared(rejoining string, databases []registry.Participant, replicas p
 		})
 		if isSkipped {
 			found.skipped = append(found.skipped, database.Name)
+		}
+		if replicas.IsLast(rejoining, &database) && survival.Passes(rejoining, database.Name, regions) {
+			found.last = append(found.last, database.Name)
 		}
 		if isSkipped || isUnusableElsewhere {
 			found.unchecked = append(found.unchecked, database.Name)

@@ -3,6 +3,8 @@ package dev
 import (
 	"context"
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"sync"
 	"syscall"
@@ -100,6 +102,24 @@ func TestAHungParticipantOfTheSurvivorDelaysNoFailoverAndNoRejoin(t *testing.T) 
 	r.awaitStatus("survives a region: partly", "west cannot use its database of bonus")
 
 	noError(t, hung.Signal(syscall.SIGCONT))
+	r.awaitStatus("survives a region: yes")
+	bonus.mustPaySoon("rest", "ann", "eve", 90)
+	bonus.awaitTables(map[string]int{"ann": 0, "eve": 100})
+}
+
+func TestADeadParticipantOfTheSurvivorKeepsNoRegionWithAnEmptyEtcdOut(t *testing.T) {
+	t.Parallel()
+	r, bonus := startWithBonus(t)
+	dead := r.dev.region("west").Services[1]
+	dead.Kill()
+	r.loseEastUnattended(false)
+	noError(t, os.RemoveAll(filepath.Join(r.dir, "east", "coordinator", "data", "etcd")))
+
+	r.launch("east")
+	r.awaitSetAside()
+	r.awaitStatus("survives a region: partly")
+
+	noError(t, dead.Launch())
 	r.awaitStatus("survives a region: yes")
 	bonus.mustPaySoon("rest", "ann", "eve", 90)
 	bonus.awaitTables(map[string]int{"ann": 0, "eve": 100})
