@@ -42,7 +42,7 @@ func DefaultMove() MoveRequest {
 // automaticMove returns the settings of a handover that no operator watches. A target that cannot serve delays only the trial batch.
 func automaticMove() MoveRequest {
 	move := DefaultMove()
-	move.trialBatch, move.Batch, move.PauseMillis = failover.DefaultBatch, 96, 0
+	move.trialBatch, move.Batch, move.PauseMillis = failover.DefaultBatch, 160, 0
 	return move
 }
 
