@@ -1,6 +1,7 @@
 package ending
 
 import (
+	"bytes"
 	"context"
 	"crypto/sha256"
 	"encoding/json"
@@ -186,7 +187,9 @@ func hasBranches(s *txn.State, requested []Branch) bool {
 	return slices.EqualFunc(s.Branches, requested, func(stored txn.Branch, b Branch) bool {
 		was, wasErr := clientsFields(stored.Payload)
 		is, isErr := clientsFields(b.Payload)
-		return string(stored.ID) == b.ID && stored.Confirm == b.Confirm && stored.Account == b.Account && wasErr == nil && isErr == nil && fmt.Sprintf("%s", was) == fmt.Sprintf("%s", is)
+		hasSameFields := wasErr == nil && isErr == nil && fmt.Sprintf("%s", was) == fmt.Sprintf("%s", is)
+		hasSamePayload := hasSameFields || bytes.Equal(stored.Payload, b.Payload)
+		return string(stored.ID) == b.ID && stored.Confirm == b.Confirm && stored.Account == b.Account && hasSamePayload
 	})
 }
 
@@ -269,6 +272,9 @@ func (r *run) reserveCompensation(ctx context.Context, c *compensation) error {
 		labels := map[string]string{compensatesLabel: string(r.state.Gid), voidLabel: c.voidDigest}
 		spec := txn.Spec{Mode: txn.ModeTCC, Opt: options, Branches: c.state.Branches, Digest: compensatesLabel, Labels: labels}
 		if err := c.advance(ctx, r.Client, txn.Prepare{Spec: spec}, engine.WantAccepted); err != nil {
+			if c.attempt > 1 {
+				return fmt.Errorf("the earlier compensation is withdrawn, so repeat the command until another is stored: %w", err)
+			}
 			return err
 		}
 		if r.isOutdated(c, c.voidDigest) || c.state.Labels[voidLabel] == "" { // The Prepare was taken for a repeat.

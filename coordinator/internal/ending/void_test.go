@@ -84,7 +84,8 @@ func withTwoFailingConfirms(t *testing.T) (f, refund *fixture) {
 	return f, refund
 }
 
-var refundFile = []Branch{{ID: "refund", Confirm: "refund", Payload: []byte("{}")}}
+// refundFile has no payload, which a participant without plans accepts.
+var refundFile = []Branch{{ID: "refund", Confirm: "refund"}}
 
 // planRefund begins a command that voids some branches, and returns its next step, which stores the compensation.
 func (f *fixture) planRefund(void ...int) (store func() error) {
@@ -187,5 +188,19 @@ func TestAReplacedCompensationIsListedAlthoughTheCommandFails(t *testing.T) {
 	f.end(Request{Action: Void, Unverified: true, Compensation: refundFile}, false, txn.PhaseCommitted, "repeat the command")
 	if refund.state.Phase != txn.PhasePrepared || !refund.state.Stopped {
 		t.Errorf("the refund is %s, stopped: %t", refund.state.Phase, refund.state.Stopped)
+	}
+}
+
+func TestARefusedReplacementSaysThatTheEarlierCompensationIsWithdrawn(t *testing.T) {
+	f, _ := withTwoFailingConfirms(t)
+	if err := f.planRefund(1)(); err != nil {
+		t.Fatal(err)
+	}
+	f.Client = func(context.Context, engine.Request) (engine.Reply, error) {
+		return engine.Reply{}, errors.New("its URL is wrong")
+	}
+	_, err := f.End(t.Context(), "g", Request{Action: Void, Unverified: true, Compensation: refundFile})
+	if !strings.Contains(fmt.Sprint(err), "the earlier compensation is withdrawn") {
+		t.Errorf("got %v", err)
 	}
 }
