@@ -172,6 +172,7 @@ func (w *Witness) SuspendAside(ctx context.Context, id string) error {
 
 // EndAside records that a recovery has given a database everything. It fails if that database was set aside again meanwhile.
 // The database then counts as intact, so a recovery that is interrupted before it removes its mark resumes without a source.
+// A snapshot from the middle of the copy has the same generation and mark. The checkpoint comes first, so that it is refused.
 func (w *Witness) EndAside(ctx context.Context, id string, generation int64) error {
 	if err := w.readBindings(ctx); err != nil {
 		return err
@@ -182,6 +183,13 @@ func (w *Witness) EndAside(ctx context.Context, id string, generation int64) err
 	}
 	if !slices.ContainsFunc(sitesOf(bindings, id), Replicas(bindings).IsIncomplete) {
 		return nil
+	}
+	row, err := w.Arbiter.Get(ctx, checkpointTable, w.Region+"/"+id+"/recovered")
+	if err != nil {
+		return fmt.Errorf("read the checkpoint of the last recovery: %w", err)
+	}
+	if err := w.storeCheckpoint(ctx, row, []string{id}, nil); err != nil {
+		return err
 	}
 	return w.storeAside(ctx, bindings, id, asideEnded)
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/region/arbiter"
 	"github.com/lockstep-tx/lockstep/region/registry"
+	"github.com/lockstep-tx/lockstep/region/storecheck"
 	"github.com/lockstep-tx/lockstep/region/survival"
 )
 
@@ -69,6 +70,23 @@ func TestADatabaseThatIsSetAsideTakesNoCallAndNoGenerationUntilItIsResumed(t *te
 	}
 	if _, err := east.NextGeneration(ctx, eastBank, current); err != nil || east.IsIntact(id) {
 		t.Errorf("a later recovery would copy nothing: %v", err)
+	}
+}
+
+func TestTheArbiterKnowsEveryWriteOfARecoveryThatCountsAsIntact(t *testing.T) {
+	_, east, west := withReplica(t, registry.Capabilities{Apply: true, History: true})
+	ctx, id := t.Context(), east.Bindings()[eastBank].ID
+	must(t, east.SetAside(ctx, []string{"bank"}, bothCurrent, unwrittenRoster))
+	must(t, east.ResumeAside(ctx, id, unwrittenRoster))
+	generation, err := east.NextGeneration(ctx, eastBank, 0)
+	must(t, err)
+	east.learnPositions([]storecheck.Position{{ID: id, Generation: generation, Lanes: map[string]int64{"copy": 7}}})
+	must(t, east.EndAside(ctx, id, generation))
+
+	must(t, west.readBindings(ctx))
+	_, err = west.learnCheckpoints(ctx, id)
+	if got := west.Position(id); err != nil || got.Lanes["copy"] != 7 {
+		t.Errorf("a snapshot from the middle of the copy would satisfy %+v: %v", got, err)
 	}
 }
 
