@@ -100,7 +100,7 @@ type Part struct {
 	Cause  Cause    `json:"cause,omitempty"`
 	// Spared means that its region has no slots, and may rejoin or be promoted without it.
 	Spared bool `json:"spared,omitempty"`
-	// LacksData means that a participant's database, or its region's etcd, has lost commits, so that it must be copied from another region.
+	// LacksData means that a participant's database has lost commits, or its region's etcd is empty, so that it must be copied from another region.
 	LacksData bool `json:"lacks_data,omitempty"`
 	Calls
 }

@@ -28,6 +28,8 @@ func (s *Service) replicas(source string) (names []string, _ error) {
 		switch {
 		case d.EffectivePlacement() != registry.Replicated:
 		case s.Witness.Replicas().IsAside(participantstore.Site{Region: s.Region, Database: d.Name}): // Its own recovery copies everything.
+		case s.Witness.Replicas().IsAside(participantstore.Site{Region: source, Database: d.Name}): // The copy would mark an intact database, and then fail.
+			return nil, fmt.Errorf("the database of %s in %s is set aside, so it cannot be copied; recover it first (docs/%s)", d.Name, source, participantstore.Runbook)
 		case d.Can == nil || !d.Can.History || d.Endpoints[source] == "" || !s.Witness.Checks(&d):
 			return nil, fmt.Errorf("participant %s cannot copy its history from %s; seed the region from a backup (docs/backup.md)", d.Name, source)
 		default:

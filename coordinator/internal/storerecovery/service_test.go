@@ -68,3 +68,24 @@ func TestTheCasesOfAnAutomaticRecoveryAreReportedOnce(t *testing.T) {
 		t.Errorf("the second command got the cases %q", got)
 	}
 }
+
+// The copy would mark the last replica before it finds that it has no source.
+func TestNoSeedBeginsFromADatabaseThatIsSetAside(t *testing.T) {
+	s := recovering(t, 0, inspected{}).Service
+	s.Witness.Region = "east"
+	endpoints := map[string]string{"east": "http://east", "west": "http://west"}
+	table := registry.NewTable([]registry.Participant{{Name: "wallet", Placement: registry.Replicated, Can: &registry.Capabilities{Apply: true, History: true}, Endpoints: endpoints}})
+	s.Witness.Table = func() *registry.Table { return table }
+	s.Witness.Arbiter, _ = arbitertest.Start(t)
+	for key, binding := range map[string]string{"east/wallet": `{"id":"e"}`, "west/wallet": `{"id":"w","generation":2,"aside":"waiting"}`} {
+		if _, err := s.Witness.Arbiter.Put(t.Context(), "participant-store", arbiter.Row{Key: key, Value: []byte(binding)}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if _, err := s.Witness.NextGeneration(t.Context(), participantstore.Site{Region: "east", Database: "wallet"}, 0); err != nil { // It reads the bindings.
+		t.Fatal(err)
+	}
+	if err := s.CheckCopy("west"); err == nil || !strings.Contains(err.Error(), "set aside") {
+		t.Errorf("got %v", err)
+	}
+}
