@@ -73,12 +73,12 @@ func TestEveryCaseCanBeCorrectedOnce(t *testing.T) {
 		f.private(postAdjustment, ofCase("b", cases["short"], `"merchant":"shop","amount":500,"fee":5`), 200, "")
 	}
 	f.private(postAdjustment, ofCase("c", cases["short"], `"merchant":"shop","amount":500`), 409, "already ended")
-	f.private(postAdjustment, chargeback("d", "unlisted", -300), 200, "")
+	f.private(postAdjustment, chargeback("d", "unlisted", -299), 200, "")
 	f.private(cases["long unlisted"], `{"action":"reverse","reason":"r"}`, 409, "has an adjustment")
 	f.private(postAdjustment, `{"adjustment_no":"e","channel":"cheap","currency":"CNY","amount":-7,"reason":"its fee"}`, 200, "")
 	f.compareToday()
 	f.openCases("long unlisted")
-	f.booked(sums{"channel:cheap": -993, "adjustments": -7, "fees": 13, "merchant": 987})
+	f.booked(sums{"channel:cheap": -994, "adjustments": -7, "fees": 13, "merchant": 988})
 
 	f.statementOf(gateway.PaymentID("shop", "less") + "p1")
 	f.compareToday()
@@ -178,13 +178,14 @@ func TestADifferenceIsNotAdjustedBesideAnotherPosting(t *testing.T) {
 	f.statementOf(id+"p1", id+"p1")
 	f.compareToday()
 	cases := f.openCases("duplicate 1", "long 1")
-	f.private(postAdjustment, `{"adjustment_no":"a","payment":"`+id+`","amount":100,"reason":"r"}`, 200, "")
-	f.private(cases["long 1"], `{"action":"reverse","reason":"r"}`, 409, "has an adjustment")
 	f.private(postAdjustment, ofCase("b", cases["duplicate 1"], `"amount":500`), 200, "")
+	f.private(cases["long 1"], `{"action":"reverse","reason":"r"}`, 409, "has an adjustment")
 	f.step()
 	f.statementOf("other", id+"p1", id+"p1")
 	f.compareToday()
-	f.private(postAdjustment, ofCase("c", f.openCases("duplicate 1", "long 1", "short")["duplicate 1"], `"amount":500`), 409, "already adjusted")
+	moved := f.openCases("long 1", "short")["short"]
+	f.private(postAdjustment, ofCase("c", cases["duplicate 1"], `"amount":500`), 409, "already ended")
+	f.private(postAdjustment, ofCase("e", moved, `"merchant":"shop","amount":500`), 200, "")
 
 	f.losing(map[string]loss{"cheap refund": responseLost})
 	f.want(on("1", "refunds"), `{"refund_no":"open","amount":50}`, 202, "processing")

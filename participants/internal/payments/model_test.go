@@ -48,6 +48,7 @@ func TestRandomRequestsMatchTheLedger(t *testing.T) {
 				completed++
 			})
 		})
+		t.Run(fmt.Sprint("troubled days ", seed), func(t *testing.T) { playTroubledDays(t, seed) })
 	}
 	for route, hasSucceeded := range routes.succeeded {
 		if !hasSucceeded && completed >= defaultSeeds && !t.Failed() {
@@ -119,16 +120,20 @@ func newModel(t *testing.T, seed uint64, routes *routeCoverage) *model {
 	m.handlers = map[string]http.Handler{publicHost: m.f.PublicHandler(), privateHost: m.f.JoinedHandler()}
 	routes.loading.Do(func() { routes.load(m) })
 
-	path := filepath.Join(t.TempDir(), "mapping.yaml")
-	must(t, os.WriteFile(path, []byte(modelLayout), 0o600))
-	mapping, err := channelfile.LoadMapping(path)
-	must(t, err)
-	for name := range m.f.Mappings {
-		m.f.Mappings[name] = mapping
-	}
+	m.f.useModelLayout()
 	m.f.bill = m.statement
 	m.openAccounts()
 	return m
+}
+
+func (f *joinedFixture) useModelLayout() {
+	path := filepath.Join(f.t.TempDir(), "mapping.yaml")
+	must(f.t, os.WriteFile(path, []byte(modelLayout), 0o600))
+	mapping, err := channelfile.LoadMapping(path)
+	must(f.t, err)
+	for name := range f.Mappings {
+		f.Mappings[name] = mapping
+	}
 }
 
 // openAccounts starts from the fixture, which has opened ann before the upgrade. Steps open the other buyers.
@@ -192,7 +197,7 @@ func (m *model) shuffledSteps() (steps []func()) {
 	}{
 		{3, m.sendOpening}, {4, m.sendDeposit}, {2, m.sendWithdrawal}, {3, m.sendTransfer}, {2, m.sendStatus}, {2, m.sendRestock},
 		{6, m.sendReservation}, {2, m.sendCancel}, {12, m.sendBalancePayment}, {5, m.sendBalanceRefund}, {2, m.sendReversal},
-		{16, m.sendChannelPayment}, {5, m.continuePayment}, {2, m.sendClose}, {10, m.sendChannelRefund}, {1, m.resolveLostRefund},
+		{16, m.sendChannelPayment}, {7, m.continuePayment}, {2, m.sendClose}, {10, m.sendChannelRefund}, {1, m.resolveLostRefund},
 		{2, m.changeSettings}, {4, m.changeMerchant}, {2, m.saveWhatWasRead}, {1, m.sendHold}, {5, m.sendAdjustment}, {7, m.sendCaseAction},
 		{1, m.sendSettlement}, {1, m.sendDayEnd}, {1, m.sendRepairs}, {2, m.bookAndCompare}, {4, m.readOrder}, {1, m.readLists}, {14, m.repeatEarlier},
 	} {

@@ -178,7 +178,7 @@ func (m *model) compareDayEnd() {
 		ids[c.Key] = c.ID
 	}
 	for _, line := range m.lines {
-		if line.hasCase && line.ending == "" {
+		if line.differs() && line.ending == "" {
 			surplus.add(line.key(), -1)
 			m.caseIDs[line] = ids[line.key()]
 		}

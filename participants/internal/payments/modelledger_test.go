@@ -58,6 +58,7 @@ type ledgerMerchant struct {
 	ledgerTerms
 	isHeld    bool
 	lastCycle string
+	fees      int64
 	// These are by day. uncompared marks unsettled channel payments and refunds whose statement is not compared.
 	unsettled, payouts map[string]int64
 	uncompared         map[string]bool
@@ -119,6 +120,7 @@ func (l *ledger) creditBuyer(b *ledgerBuyer, amount int64) {
 // creditMerchant takes the day with which the amount is settled.
 func (l *ledger) creditMerchant(m *ledgerMerchant, day string, gross, fee int64) {
 	m.unsettled[day] += gross - fee
+	m.fees += fee
 	l.post("merchants", m.currency, gross-fee)
 	l.post("fees", m.currency, fee)
 }
@@ -201,6 +203,11 @@ func (l *ledger) settle(m *ledgerMerchant, cycle string, hasWaiver bool) verdict
 		if day <= cycle {
 			owed += amount
 			delete(m.uncompared, day)
+		}
+	}
+	for _, line := range l.lines {
+		if p := line.payment; line.refund == 0 && p.order.merchant == m && p.topUp == nil && l.requiresReconciliation && !hasWaiver {
+			owed -= p.withheld()
 		}
 	}
 	if !m.isHeld {

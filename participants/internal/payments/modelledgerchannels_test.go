@@ -1,6 +1,9 @@
 package payments
 
-import "cmp"
+import (
+	"cmp"
+	"slices"
+)
 
 // This file has the ledger's channel payments and their corrections.
 
@@ -29,11 +32,68 @@ type ledgerPayment struct {
 	// kept is what the channel has collected and not returned.
 	kept, refunded int64
 	refunds        map[string]*statementLine
+	// lines starts with the sale's. withoutCase has the amounts of the adjustments that name no case.
+	lines       []*statementLine
+	withoutCase []int64
+}
+
+// differing returns the compared lines that differ, and that nothing has been posted for.
+func (p *ledgerPayment) differing() (lines []*statementLine) {
+	for _, line := range p.lines {
+		if line.hasCase && (line.ending == "" || line.ending == "close") {
+			lines = append(lines, line)
+		}
+	}
+	for _, amount := range p.withoutCase {
+		if i := slices.IndexFunc(lines, func(line *statementLine) bool { return line.listed-line.recorded == amount }); i >= 0 {
+			lines = slices.Delete(lines, i, i+1)
+		}
+	}
+	return lines
+}
+
+// unconfirmed returns what the open cases would take back: a sale that is not listed, and the rest.
+func (p *ledgerPayment) unconfirmed() (unlisted, disputed int64) {
+	for _, line := range p.differing() {
+		switch missing := max(0, line.recorded-line.listed); {
+		case line.ending != "":
+		case line.refund == 0 && line.listed == 0:
+			unlisted += missing
+		default:
+			disputed += missing
+		}
+	}
+	return unlisted, disputed
+}
+
+func (p *ledgerPayment) refundable() int64 {
+	_, disputed := p.unconfirmed()
+	return p.kept - disputed
+}
+
+// withheld is in the merchant's currency.
+func (p *ledgerPayment) withheld() int64 {
+	unlisted, disputed := p.unconfirmed()
+	if unlisted > 0 {
+		return max(0, scaled(unlisted+disputed, p.rate)-p.fee)
+	}
+	return scaled(disputed, p.rate)
+}
+
+func (p *ledgerPayment) mostCredit() int64 {
+	var takenBack int64
+	for _, amount := range p.withoutCase {
+		takenBack -= amount
+	}
+	return max(0, p.amount-p.kept-p.refunded, takenBack)
 }
 
 func (p *ledgerPayment) isOpen() bool { return p.state != "paid" && p.state != "failed" }
 
-func (p *ledgerPayment) isCollected() bool { return p.isCharged || p.kept+p.refunded > 0 }
+func (p *ledgerPayment) isCollected() bool {
+	isUnlisted := len(p.lines) > 0 && p.lines[0].hasCase && p.lines[0].listed == 0
+	return p.isCharged && !isUnlisted || p.kept+p.refunded > 0
+}
 
 func (p *ledgerPayment) verdict() verdict {
 	if p.isOpen() {
@@ -70,9 +130,12 @@ type statementLine struct {
 	ending string
 }
 
+func (line *statementLine) differs() bool { return slices.Contains(line.payment.differing(), line) }
+
 func (l *ledger) addLine(p *ledgerPayment, refund int, amount int64, hasMoved bool) *statementLine {
 	line := &statementLine{payment: p, refund: refund, day: l.today(), unix: l.now.Unix(), amount: amount}
 	l.lines = append(l.lines, line)
+	p.lines = append(p.lines, line)
 	if hasMoved {
 		line.recorded = amount
 		line.listed = amount
@@ -170,7 +233,7 @@ func (l *ledger) refundByChannel(p *ledgerPayment, number string, amount int64, 
 		return refused
 	case earlier != nil:
 		return acceptedIf(earlier.recorded == -amount && earlier.ending != "reverse")
-	case amount > p.kept, p.topUp != nil && !p.topUp.canSpend(amount):
+	case amount > p.refundable(), p.topUp != nil && !p.topUp.canSpend(amount):
 		return refused
 	}
 	p.refunds[number] = l.addLine(p, len(p.refunds)+1, -amount, amount != declinedRefund)
@@ -181,6 +244,8 @@ func (l *ledger) endCase(line *statementLine, action string) verdict {
 	switch p, isRefund := line.payment, line.refund > 0; {
 	case line.ending != "":
 		return acceptedIf(action == line.ending)
+	case !line.differs():
+		return refused
 	case action == "close":
 	case action == "book" && line.recorded == 0 && !p.isAdjusted && (isRefund || p.canClaim()):
 		l.postLine(line, 1)
@@ -206,7 +271,9 @@ type adjustmentRequest struct {
 
 func (r adjustmentRequest) isPossible() bool {
 	switch p := r.payment; {
-	case r.line != nil && r.line.ending != "" && r.line.ending != "close":
+	case r.line != nil && !r.line.differs(), r.line == nil && p != nil && r.amount > p.mostCredit():
+		return false
+	case p != nil && r.fee < 0 && p.order.merchant.fees+r.fee < 0, r.merchant != nil && r.fee < 0 && r.merchant.fees+r.fee < 0:
 		return false
 	case r.line != nil && r.amount != r.line.listed-r.line.recorded:
 		return false
@@ -233,6 +300,9 @@ func (l *ledger) adjust(r adjustmentRequest) verdict {
 	}
 	switch {
 	case r.payment != nil:
+		if r.line == nil {
+			r.payment.withoutCase = append(r.payment.withoutCase, r.amount)
+		}
 		r.payment.isAdjusted = true
 		r.payment.adjustedFee += r.fee
 		l.collect(r.payment, day, r.amount, r.fee)

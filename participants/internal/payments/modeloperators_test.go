@@ -93,6 +93,10 @@ func (m *model) postAdjustment(r adjustmentRequest, body jsonBody) {
 		if r.merchant != nil {
 			body["merchant"] = m.eitherName(r.merchant)
 		}
+		if r.fee < 0 { // Only booked fees can be returned.
+			_, err := m.f.books.BookOnce(m.t.Context())
+			must(m.t, err)
+		}
 		want := m.adjust(r)
 		m.private("POST /adjustments", body, want)
 		if want == accepted {
@@ -105,7 +109,7 @@ func (m *model) postAdjustment(r adjustmentRequest, body jsonBody) {
 
 func (m *model) sendCaseAction() {
 	line := oneWith(m, m.lines, func(line *statementLine) bool { return line.hasCase && line.ending == "" })
-	if line == nil || !line.hasCase {
+	if line == nil || m.caseIDs[line] == "" {
 		return
 	}
 	path := "/day-end/cases/" + m.caseIDs[line]
@@ -128,7 +132,7 @@ func (m *model) sendCaseAction() {
 func (m *model) resolveLostRefund() {
 	const amount = 20
 	p := m.paymentWith((*ledgerPayment).isCollected)
-	if p == nil || p.kept < amount || p.topUp != nil {
+	if p == nil || p.refundable() < amount || p.topUp != nil {
 		return
 	}
 	m.f.losing(map[string]loss{p.channel() + " refund": responseLost})

@@ -11,6 +11,7 @@
 //	adjust    posts chargebacks and other adjustments
 //	daily     reports the platform's books
 //	trail     stores the audit trail
+//	history   judges a payment by all of its statements; pure
 //	dayend    reconciles the channels, and starts the settlement
 //
 // The service is two participants. One has the balances, and the other the documents of package store.

@@ -40,6 +40,8 @@ type Book struct {
 	Now func() time.Time
 	// OpaqueReferences applies EscapeReference to the payments of loaded statements, for order numbers that may contain a slash.
 	OpaqueReferences bool
+	// Observe, unless nil, receives each key's rows of the day during a comparison, in the order of the keys.
+	Observe func(ours, theirs []Row)
 }
 
 // Open opens the database that address names, makes its tables, and the directory. The caller closes the database.

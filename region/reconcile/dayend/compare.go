@@ -90,6 +90,13 @@ func (g *group) push(r *record) {
 	g.n++
 }
 
+func (g *group) list() (rows []Row) {
+	for i := range g.n {
+		rows = append(rows, g.rows[i].row())
+	}
+	return rows
+}
+
 // collect takes all records of the smallest key that equal key.
 func (g *group) collect(m *merge, key []byte, limit int) error {
 	g.n = 0
@@ -109,6 +116,9 @@ func (g *group) collect(m *merge, key []byte, limit int) error {
 func (c *comparer) join(ctx context.Context, theirs, ours *merge) error {
 	return c.pairUp(ctx, theirs, ours, func() {
 		c.count()
+		if c.book.Observe != nil {
+			c.book.Observe(c.o.list(), c.t.list())
+		}
 		for _, r := range c.t.takeUnmatchable() {
 			c.findUnmatchable(&r, "the statement lists")
 		}

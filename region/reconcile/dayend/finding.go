@@ -86,6 +86,9 @@ type Finding struct {
 	// Candidates are unmatched records on the other side that may be the same payment. The pointer keeps Finding comparable; see CandidateList.
 	Candidates *[]Candidate `json:"candidates,omitempty"`
 
+	// Correction is the adjustment that would end the difference, in minor units. Only the payment service sets it.
+	Correction int64 `json:"correction,omitempty"`
+
 	Outcome  string `json:"outcome,omitempty"`
 	Who      string `json:"who,omitempty"`
 	Attempts int    `json:"attempts,omitempty"`

@@ -23,6 +23,9 @@ var unmatchableCases = map[channelfile.LineType]struct {
 	channelfile.Adjustment:       {Adjustment, "an adjustment"},
 }
 
+// Class returns that of the case which a statement's line always opens. It is empty for a payment or refund.
+func (r *Row) Class() Class { return unmatchableCases[r.lineType].class }
+
 // takeUnmatchable removes and returns the lines that are neither payments nor refunds of ours.
 func (g *group) takeUnmatchable() (taken []record) {
 	kept := 0

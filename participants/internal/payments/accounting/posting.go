@@ -39,7 +39,8 @@ type Leg struct {
 //
 //	balance|ACCOUNT|CURRENCY
 //	open|DAY|CHANNEL|CURRENCY|SETTLEMENT CURRENCY|COLUMN   not settled yet
-//	carry|CURRENCY                                         a negative net from earlier cycles
+//	carry|CURRENCY                                         what earlier cycles have not paid, or a debt
+//	withheld|DAY|CURRENCY                                  what open cases would take from that day's payments
 type Counters map[string]int64
 
 func key(parts ...string) string { return strings.Join(parts, "|") }

@@ -32,6 +32,8 @@ type Payout struct {
 	CarriedOut int64  `json:"carried_out"`
 	// Held means that a payout hold has carried a positive total too.
 	Held bool `json:"held,omitempty"`
+	// Withheld is the part of CarriedOut that waits for open cases.
+	Withheld int64 `json:"withheld,omitempty"`
 }
 
 // Statement is a merchant's settlement of one cycle.
@@ -43,7 +45,8 @@ type Statement struct {
 
 // Settle closes the book's open postings up to and including a day. It returns the statement and the change to the book.
 // The change subtracts only what it has seen, so a concurrent posting stays open for the next cycle.
-func Settle(book Counters, lastDay string, isHeld bool) (Statement, Counters) {
+// withheld is what it must not pay, by currency.
+func Settle(book Counters, lastDay string, isHeld bool, withheld map[string]int64) (Statement, Counters) {
 	st, change := Statement{Lines: []Line{}, Payouts: []Payout{}, Legs: []Leg{}}, Counters{}
 	columns, nets := map[string]map[string]int64{}, map[string]int64{}
 	for name, n := range book {
@@ -78,6 +81,9 @@ func Settle(book Counters, lastDay string, isHeld bool) (Statement, Counters) {
 			p.CarriedOut = p.Amount
 			p.Amount = 0
 		}
+		p.Withheld = min(p.Amount, max(0, withheld[code]))
+		p.Amount -= p.Withheld
+		p.CarriedOut += p.Withheld
 		st.Payouts, change[key("carry", code)] = append(st.Payouts, p), p.CarriedOut-p.CarriedIn
 		if p.Amount > 0 {
 			st.Legs = append(st.Legs, Leg{Merchant, code, -p.Amount}, Leg{Payouts, code, p.Amount})

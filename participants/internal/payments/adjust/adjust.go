@@ -87,7 +87,13 @@ func (s *Service) Post(r *http.Request) (any, error) {
 		made, err = s.commit(ctx, in, p)
 		return err
 	})
-	return made, err
+	if err != nil || made.Payment == "" {
+		return made, err
+	}
+	if err := s.Cases.Review(ctx, made.Payment); err != nil {
+		return nil, problem.Unavailable("the adjustment is posted, but its payment's cases are not updated; repeat the request: %v", err)
+	}
+	return made, nil
 }
 
 // plan is an adjustment with everything that its transaction changes beside the book.
@@ -97,6 +103,8 @@ type plan struct {
 	day, orderNo, channelNo string
 	changes                 []store.Change
 	branches                []client.Branch
+	// withheld is added to the book beside the posting.
+	withheld accounting.Counters
 }
 
 func (s *Service) commit(ctx context.Context, in request, p *plan) (*adjustment, error) {
@@ -108,6 +116,10 @@ func (s *Service) commit(ctx context.Context, in request, p *plan) (*adjustment,
 	if err != nil {
 		return nil, err
 	}
+	if charged := book.Balances(accounting.Fees)[p.Terms.Currency]; p.Fee < 0 && charged+p.Fee < 0 {
+		return nil, problem.Refused("adjustment_exceeds_payment", "fee", "%d of the merchant's booked fees can be returned, in minor units of %s", max(0, charged), p.Terms.Currency)
+	}
+	posting.Add(p.withheld, 1)
 	made := &adjustment{Action: p.record, Request: in, Legs: posting.Legs()}
 	if p.Account != accounting.Buyers {
 		name, before := p.Account+"."+p.Terms.Currency, book.Balances(p.Account)[p.Terms.Currency]

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/accounting"
@@ -13,8 +12,6 @@ import (
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/gateway"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/problem"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/settings"
-
-	"github.com/lockstep-tx/lockstep/region/reconcile/channelfile"
 	recon "github.com/lockstep-tx/lockstep/region/reconcile/dayend"
 )
 
@@ -88,6 +85,9 @@ func (s *Service) planCase(ctx context.Context, p *plan, in *request) (*recon.Fi
 	switch own, err := s.Payments.OwnPayment(ctx, "", gateway.PaymentOf(f)); {
 	case problem.IsNotFound(err):
 		in.Currency = cmp.Or(in.Currency, cmp.Or(f.Theirs, &recon.Row{}).Currency)
+		if err := gateway.CheckCorrection(f, in.Amount, in.Currency); err != nil {
+			return nil, err
+		}
 	case err != nil:
 		return nil, err
 	case cmp.Or(in.Payment, own.ID) != own.ID || in.Merchant != "" || in.Buyer != "":
@@ -95,37 +95,12 @@ func (s *Service) planCase(ctx context.Context, p *plan, in *request) (*recon.Fi
 	default:
 		in.Payment = own.ID
 	}
-	if amount, currency := differenceOf(f); currency != "" && (amount != in.Amount || cmp.Or(in.Currency, currency) != currency) {
-		return nil, problem.Refused("case_amount", "amount", "the case's difference is %d minor units of %s; to post another amount, omit case and then close it", amount, currency)
-	}
 	in.Channel = f.Channel
 	p.channelNo = f.Key
 	p.day = min(p.day, day.Format(time.DateOnly)) // It is settled with its day, if that is still open.
 	p.changes = append(p.changes, change)
 	p.record.New["case"] = f.ID
 	return f, nil
-}
-
-// differenceOf returns the amount that makes the books agree with a case's statement. The currency is empty if the case does not say.
-func differenceOf(f *recon.Finding) (amount int64, currency string) {
-	if !slices.Contains([]recon.Class{recon.Short, recon.Long, recon.AmountDiffers, recon.StateDiffers}, f.Class) {
-		return 0, ""
-	}
-	for sign, row := range map[int64]*recon.Row{1: f.Theirs, -1: f.Ours} {
-		switch {
-		case row == nil:
-			continue
-		case row.State == channelfile.Open, cmp.Or(currency, row.Currency) != row.Currency:
-			return 0, ""
-		case row.State == channelfile.Failed:
-		case row.Outgoing:
-			amount -= sign * row.Amount
-		default:
-			amount += sign * row.Amount
-		}
-		currency = row.Currency
-	}
-	return amount, currency
 }
 
 func (s *Service) planPayment(ctx context.Context, p *plan, in request, f *recon.Finding) error {
@@ -140,6 +115,7 @@ func (s *Service) planPayment(ctx context.Context, p *plan, in request, f *recon
 	p.orderNo = adjusted.OrderNo
 	p.changes = append(p.changes, adjusted.Change)
 	p.branches = adjusted.Branches
+	p.withheld = adjusted.Withheld
 	p.record.Merchant, p.record.Buyer, p.record.Payment = adjusted.Merchant, adjusted.Buyer, in.Payment
 	p.record.Old["refundable"] = adjusted.RefundableBefore
 	p.record.New["refundable"] = adjusted.RefundableAfter

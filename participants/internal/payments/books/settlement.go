@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
 	"slices"
 	"strings"
@@ -51,7 +52,7 @@ type SettlementRequest struct {
 	Early bool `json:"early"`
 	// AcceptDoubt settles Merchant although its book is in doubt or lacks entries; see checkBook and bookCycle.
 	AcceptDoubt bool `json:"accept_doubt"`
-	// Waiver says why uncompared payments may be paid out. It goes into the audit trail with By and Reason.
+	// Waiver says why uncompared and unconfirmed payments may be paid out. It goes into the audit trail with By and Reason.
 	Waiver string `json:"waiver"`
 	Reason string `json:"reason"`
 	By     string `json:"-"`
@@ -237,8 +238,15 @@ func (s *Keeper) settle(ctx context.Context, merchant string, in SettlementReque
 		head.LastCycle = cycle
 		closing := s.Store.Write(ids[0], accounts[0], head)
 		open, cut := closable(accounts[0].Counters, in)
-		st.Statement, closing.Add = accounting.Settle(open, cycle, head.Hold != nil)
+		var withheld map[string]int64
+		if compared.zone.RequireReconciliation && in.Waiver == "" {
+			withheld = open.WithheldUntil(cycle)
+		}
+		st.Statement, closing.Add = accounting.Settle(open, cycle, head.Hold != nil, withheld)
 		if gaps, err = compared.check(ctx, st, open, cut); err != nil {
+			return err
+		}
+		if err := s.requireSameWithheld(ctx, merchant, cycle, withheld); err != nil {
 			return err
 		}
 		if in.Waiver == "" && gaps.needsWaiver(compared.zone) {
@@ -253,6 +261,19 @@ func (s *Keeper) settle(ctx context.Context, merchant string, in SettlementReque
 		return s.Store.Commit(ctx, append([]store.Change{closing}, trail.With(s.Store, settled, st.record(in, gaps))...)...)
 	})
 	return st, gaps, err
+}
+
+// requireSameWithheld follows the check of the comparisons, unless withheld is nil. A comparison that has ended since the book was read
+// may have withheld more, and that does not change the book's version.
+func (s *Keeper) requireSameWithheld(ctx context.Context, merchant, cycle string, withheld map[string]int64) error {
+	if withheld == nil {
+		return nil
+	}
+	current, err := s.Store.Read(ctx, store.BookAccount(merchant))
+	if err == nil && !maps.Equal(accounting.Counters(current[0].Counters).WithheldUntil(cycle), withheld) {
+		return store.ErrConflict
+	}
+	return err
 }
 
 // TypeSettled is the type of a settlement's notice, and of its record in the audit trail.
@@ -272,6 +293,8 @@ func (st *Settlement) record(in SettlementRequest, gaps uncompared) accounting.A
 	}
 	if len(gaps) > 0 {
 		record.New["uncompared"] = gaps.String()
+	}
+	if len(gaps) > 0 || in.Waiver != "" {
 		record.New["waiver"] = in.Waiver
 	}
 	if in.AcceptDoubt {

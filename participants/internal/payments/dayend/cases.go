@@ -21,17 +21,17 @@ import (
 	recon "github.com/lockstep-tx/lockstep/region/reconcile/dayend"
 )
 
-// casePrefix starts the id of each of this service's cases.
-const casePrefix = "pay-"
-
 const (
 	// byDayEnd is the actor of what the service resolves itself.
 	byDayEnd = "day end"
+	// closedPrefix starts the outcome of a case that an operator has closed. noLongerFound is that of one that a repeat has ended.
+	closedPrefix  = "closed:"
+	noLongerFound = "a later comparison found no such difference"
 	// maxListedCases is one more than the console shows, so that it can tell that the list was cut off.
 	maxListedCases = 501
 )
 
-var casePattern = regexp.MustCompile(`^` + casePrefix + `[0-9a-f]{25}$`)
+var casePattern = regexp.MustCompile(`^` + gateway.CasePrefix + `[0-9a-f]{25}$`)
 
 // dayCase is a stored difference between a statement and the payments.
 type dayCase struct{ recon.Finding }
@@ -45,24 +45,23 @@ func (c *dayCase) end(by, outcome string, now time.Time) {
 	c.EndedMS = now.UnixMilli()
 }
 
-// caseID is the same whenever a day is compared.
-func caseID(f *recon.Finding) string {
-	line := f.Line
-	if slices.Contains([]recon.Class{recon.Short, recon.StateDiffers, recon.LostAnswer, recon.AmountDiffers}, f.Class) {
-		line = 0 // An order has one of these at most.
-	}
-	return casePrefix + store.Hash(f.Day, string(store.Encode([]any{f.Channel, f.Class, f.Key, line})))
+// openCase stores a finding that no history decides. An operator's decision stands, unless it has closed another difference.
+func (s *Closer) openCase(ctx context.Context, f recon.Finding) (*dayCase, error) {
+	f.ID = gateway.CaseID(&f)
+	return s.storeCase(ctx, f, func(old *dayCase) bool {
+		hasChanged := strings.HasPrefix(old.Outcome, closedPrefix) && !gateway.HaveSameAmounts(&old.Finding, &f)
+		return old.Status == recon.StatusEnded && old.Who != byDayEnd && !hasChanged
+	})
 }
 
-// openCase stores a finding, unless an operator has ended its case. It returns the case.
-func (s *Closer) openCase(ctx context.Context, f recon.Finding) (*dayCase, error) {
-	f.ID = caseID(&f)
+// storeCase replaces a case, unless the stored one stands. It returns the case.
+func (s *Closer) storeCase(ctx context.Context, f recon.Finding, stands func(*dayCase) bool) (*dayCase, error) {
 	f.Raw = fmt.Sprintf("%.1000s", f.Raw)
 	for i := range f.CandidateList() {
 		f.CandidateList()[i].Case = ""
 	}
 	return store.Update(ctx, s.Store, store.SharedAccount(store.KindCase, f.ID), func(c *dayCase) error {
-		if c.Status != recon.StatusEnded || c.Who == byDayEnd {
+		if !stands(c) {
 			f.FoundMS = cmp.Or(c.FoundMS, s.Store.Now().UnixMilli())
 			c.Finding = f
 		}
@@ -123,10 +122,16 @@ func (s *Closer) GetCase(r *http.Request) (any, error) {
 	return s.loadCase(r.Context(), r.PathValue("id"))
 }
 
-func (s *Closer) loadCase(ctx context.Context, id string) (c *dayCase, err error) {
+// findCase returns nil if there is no such case.
+func (s *Closer) findCase(ctx context.Context, id string) (c *dayCase, err error) {
 	if casePattern.MatchString(id) {
 		c, _, err = store.Load[*dayCase](ctx, s.Store, store.SharedAccount(store.KindCase, id))
 	}
+	return c, err
+}
+
+func (s *Closer) loadCase(ctx context.Context, id string) (*dayCase, error) {
+	c, err := s.findCase(ctx, id)
 	if err == nil && c == nil {
 		err = problem.NotFound("case", id)
 	}
@@ -159,10 +164,13 @@ func (s *Closer) PostCase(r *http.Request) (any, error) {
 		return nil, problem.Conflict("wrong_state", "", "the case has already ended: %s", c.Outcome)
 	}
 	by := strings.TrimSuffix(problem.OperatorOf(r)+" for "+in.For, " for ")
-	if in.Action != gateway.ActionClose {
-		if err := s.Payments.Adjust(ctx, &c.Finding, in.Action, in.Reason, by); err != nil {
-			return nil, err
-		}
+	if in.Action == gateway.ActionClose {
+		err = s.closeDifference(ctx, &c.Finding)
+	} else {
+		err = s.Payments.Adjust(ctx, &c.Finding, in.Action, in.Reason, by)
+	}
+	if err != nil {
+		return nil, err
 	}
 	return trail.Update(ctx, s.Store, store.SharedAccount(store.KindCase, c.ID), func(c *dayCase) *accounting.Action {
 		// A posting replaces the outcome of a concurrent close.
@@ -181,6 +189,25 @@ func (s *Closer) PostCase(r *http.Request) (any, error) {
 	})
 }
 
+// closeDifference releases what a payment withholds for a case.
+func (s *Closer) closeDifference(ctx context.Context, f *recon.Finding) error {
+	payment, isCurrent := gateway.PaymentOf(f), true
+	if payment == "" {
+		return nil
+	}
+	_, err := s.Payments.EditHistory(ctx, payment, func(p *gateway.Payment) error {
+		isCurrent = p.CloseCase(f)
+		return nil
+	})
+	switch {
+	case problem.IsNotFound(err):
+		return nil
+	case err != nil || isCurrent:
+		return err
+	}
+	return cmp.Or(s.Review(ctx, payment), problem.Conflict("wrong_state", "", "the difference has changed, so the case was not closed; read it again"))
+}
+
 // PrepareAdjustment returns a case, and the change that ends it in an adjustment's transaction. A case therefore gets one adjustment.
 // It may have been closed before, which has posted nothing.
 func (s *Closer) PrepareAdjustment(ctx context.Context, id, number string, author accounting.Author) (_ *recon.Finding, none store.Change, _ error) {
@@ -194,7 +221,7 @@ func (s *Closer) PrepareAdjustment(ctx context.Context, id, number string, autho
 		return nil, none, cmp.Or(err, problem.NotFound("case", id))
 	case c.Class == recon.Uncompared:
 		return nil, none, problem.Conflict("wrong_state", "case", "the case is about a whole statement; supply that, or close the case")
-	case c.Status == recon.StatusEnded && !strings.HasPrefix(c.Outcome, "closed:"):
+	case c.Status == recon.StatusEnded && !strings.HasPrefix(c.Outcome, closedPrefix):
 		return nil, none, problem.Conflict("wrong_state", "case", "the case has already ended (%s); a further adjustment must omit it", c.Outcome)
 	}
 	if err := s.checkNotMoved(ctx, c); err != nil {
@@ -207,7 +234,13 @@ func (s *Closer) PrepareAdjustment(ctx context.Context, id, number string, autho
 const adjustedPrefix = "adjusted: "
 
 // checkNotMoved refuses a case that has appeared after an equal line was adjusted. A reissued statement may only have moved that line.
+// A payment's history counts its lines, so its cases need no such check.
 func (s *Closer) checkNotMoved(ctx context.Context, c *dayCase) error {
+	switch p, err := s.Payments.OwnPayment(ctx, "", gateway.PaymentOf(&c.Finding)); {
+	case problem.IsNotFound(err):
+	case err != nil || p.Judges(&c.Finding):
+		return err
+	}
 	others, err := s.listCases(ctx, c.Channel, c.Day, true, -1)
 	for _, f := range others {
 		if f.Class == c.Class && f.Key == c.Key && f.Raw == c.Raw && strings.HasPrefix(f.Outcome, adjustedPrefix) && f.EndedMS < c.FoundMS {

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/books"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/gateway"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/history"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/settings"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/store"
 	recon "github.com/lockstep-tx/lockstep/region/reconcile/dayend"
@@ -82,14 +84,19 @@ func (r *homeOrReplica) read(ctx context.Context, ids ...string) (accounts []sto
 }
 
 func (s *Closer) coverageOf(ctx context.Context, reader *homeOrReplica, statement books.Gap) (coverage, error) {
-	id := caseID(&recon.Finding{Channel: statement.Channel, Day: compactDay(statement.Day), Class: recon.Uncompared, Key: statement.Channel})
-	stored, err := reader.read(ctx, store.SharedAccount(store.KindDay, statement.Day), store.SharedAccount(store.KindCase, id))
+	id := gateway.CaseID(&recon.Finding{Channel: statement.Channel, Day: compactDay(statement.Day), Class: recon.Uncompared, Key: statement.Channel})
+	stored, err := reader.read(ctx, store.SharedAccount(store.KindDay, statement.Day), store.SharedAccount(store.KindCase, id),
+		attemptsAccount(history.Statement{Channel: statement.Channel, Day: compactDay(statement.Day)}))
 	if err != nil {
 		return coverage{}, err
 	}
 	report, reportErr := store.Decode[dayReport](stored[0])
 	found, caseErr := store.Decode[dayCase](stored[1])
-	return coverage{comparedUntil(report, found, statement.Channel), found.Status == recon.StatusOpen}, cmp.Or(reportErr, caseErr)
+	all, attemptsErr := store.Decode[attempts](stored[2])
+	if all.IsIncomplete && !report.Channels[statement.Channel].Waived { // The report may still have the result of an earlier version.
+		delete(report.Channels, statement.Channel)
+	}
+	return coverage{comparedUntil(report, found, statement.Channel), found.Status == recon.StatusOpen}, cmp.Or(reportErr, caseErr, attemptsErr)
 }
 
 // comparedUntil takes the case about an unusable statement, if there is one. Closing it is a waiver.

@@ -47,6 +47,8 @@ type Payments interface {
 	Drive(ctx context.Context, p *gateway.Payment, poll bool) (*gateway.Payment, error)
 	Query(ctx context.Context, c *settings.Settings, p *gateway.Payment) (channel.Result, error)
 	Adjust(ctx context.Context, f *recon.Finding, action, reason, by string) error
+	EditHistory(ctx context.Context, id string, edit func(*gateway.Payment) error) (*gateway.Payment, error)
+	WithHistory(ctx context.Context, day time.Time) (map[string]bool, error)
 	EachRow(ctx context.Context, channel string, day time.Time, visit func(gateway.OrderRow) error) error
 	UsedChannels(ctx context.Context, day time.Time, onDay func(channel string, t time.Time) bool) (map[string]bool, error)
 	WriteOrders(ctx context.Context, w io.Writer, channel string, day time.Time) error

@@ -61,6 +61,9 @@ func (s *Closer) Unreconciled(ctx context.Context, c *settings.Settings, day str
 	if len(uncompared) > 0 {
 		notes = append(notes, "no statement of this day was compared for "+strings.Join(uncompared, ", "))
 	}
+	if report.Warning != "" {
+		notes = append(notes, "day end has "+report.Warning)
+	}
 	if len(open) > 0 {
 		notes = append(notes, fmt.Sprintf("open differences with the channels' statements: %d; see GET /day-end/cases?day=%s", len(open), day))
 	}

@@ -7,13 +7,14 @@ import (
 	"fmt"
 	"os"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/participants/internal/channel"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/gateway"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/history"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/problem"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/settings"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/store"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/tasks"
 	"github.com/lockstep-tx/lockstep/region/reconcile/channelfile"
 	recon "github.com/lockstep-tx/lockstep/region/reconcile/dayend"
@@ -36,96 +37,97 @@ type reconciled struct {
 	Waived bool   `json:"waived,omitempty"`
 }
 
-// reconcile compares a channel's statement with the payments, which this region must have caught up with.
-// used means that the channel had orders or refunds that day.
-func (s *Closer) reconcile(ctx context.Context, c *settings.Settings, name string, day time.Time, early, used bool) (result reconciled, _ error) {
+// reconcile compares a channel's statement with the payments. used means that the channel had orders or refunds that day.
+func (s *Closer) reconcile(ctx context.Context, c *settings.Settings, name string, day time.Time, early, used bool) (result reconciled, err error) {
 	result.At = s.Store.Clock()
-	findings, matched, err := s.compare(ctx, name, day, early, used)
+	current, err := s.beginAttempt(ctx, history.Statement{Channel: name, Day: day.Format("20060102")})
 	if err != nil {
 		return result, err
 	}
-	if len(findings) > maxCasesPerDay {
-		return result, fmt.Errorf("there are %d differences, more than %d; check the statement and its mapping", len(findings), maxCasesPerDay)
-	}
-	result.Matched = matched
-	earlier, err := s.listCases(ctx, name, day.Format(time.DateOnly), true, -1)
+	defer func() { err = current.end(ctx, result.At, err) }()
+	found, err := s.compare(ctx, current.Statement, day, early, used)
 	if err != nil {
-		return result, fmt.Errorf("read the day's cases: %w", err)
+		return result, err
 	}
-	findings = append(findings, revisions(earlier, findings)...)
-	standing := map[string]bool{}
-	for _, f := range findings {
-		f.Channel, f.Day, f.Status = name, day.Format("20060102"), recon.StatusOpen
-		found := &dayCase{f}
-		if err := s.investigate(ctx, c, found, early); err != nil {
-			return result, fmt.Errorf("investigate %.80q: %w", f.Key, err)
-		}
-		stored, err := s.openCase(ctx, found.Finding)
-		if err != nil {
-			return result, fmt.Errorf("store the case of %.80q: %w", f.Key, err)
-		}
-		standing[stored.ID] = true
-		if stored.Status == recon.StatusOpen {
-			result.Cases++
-		} else if stored.Who == byDayEnd {
-			result.Resolved++
-		}
+	if len(found.findings) > maxCasesPerDay || len(found.readings) > maxRecorded {
+		return result, fmt.Errorf("there are more than %d differences; check the statement and its mapping", maxCasesPerDay)
 	}
-	open, err := s.listCases(ctx, name, day.Format(time.DateOnly), false, -1)
-	for _, f := range open {
-		if err == nil && !standing[f.ID] {
-			_, err = s.endCase(ctx, f.ID, byDayEnd, "a later comparison found no such difference")
-		}
+	work := recording{attempt: current, compared: found, early: early}
+	if work.reviewer, err = s.newReviewer(ctx, c); err != nil {
+		return result, err
+	}
+	if err := current.beginChanges(ctx); err != nil {
+		return result, err
+	}
+	err = work.run(ctx)
+	result.Matched = found.matched
+	work.count(&result)
+	if bad := found.unreadable; err == nil && len(bad) > 0 {
+		err = fmt.Errorf("%d of the statement's lines are unreadable, such as line %d: %s", len(bad), bad[0].Line, bad[0].Text)
 	}
 	return result, err
 }
 
-// revised is the class of an adjusted difference that a later comparison no longer finds as it was.
-const revised recon.Class = "revised"
-
-// revisions returns those findings. The compared orders have no adjustments, so an obsolete one would otherwise go unnoticed.
-func revisions(cases, findings []recon.Finding) (all []recon.Finding) {
-	listed := func(f recon.Finding) int64 { return cmp.Or(f.Theirs, &recon.Row{}).Amount }
-	for _, c := range cases {
-		isSame := func(f recon.Finding) bool { return f.Class == c.Class && f.Key == c.Key && listed(f) == listed(c) }
-		if c.Class != revised && strings.HasPrefix(c.Outcome, adjustedPrefix) && !slices.ContainsFunc(findings, isSame) {
-			all = append(all, recon.Finding{
-				Kind: c.Kind, Class: revised, Key: c.Key, Line: c.Line,
-				Text: fmt.Sprintf("the difference of case %s has changed or is gone since it was %s; check the statement, and adjust again", c.ID, c.Outcome),
-			})
-		}
-	}
-	return all
+// compared is the result of reading a statement.
+type compared struct {
+	findings []recon.Finding
+	// readings are by the id of a payment, which may not exist.
+	readings map[string]*history.Reading
+	matched  int64
+	// unreadable are the findings about such lines.
+	unreadable []recon.Finding
 }
 
-func (s *Closer) compare(ctx context.Context, name string, day time.Time, early, used bool) (_ []recon.Finding, matched int64, err error) {
+// compare changes nothing.
+func (s *Closer) compare(ctx context.Context, statement history.Statement, day time.Time, early, used bool) (none compared, err error) {
+	name := statement.Channel
 	if s.Channels[name] == nil || s.Mappings[name] == nil {
-		return nil, 0, errors.New("the channel is missing from this process's channels file")
+		return none, errors.New("the channel is missing from this process's channels file")
 	}
 	dir, err := os.MkdirTemp("", "lockstep-day-end-*")
 	if err != nil {
-		return nil, 0, err
+		return none, err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	statement, err := s.statement(ctx, name, day, dir, early, used)
-	if errors.Is(err, channel.ErrEmptyDay) {
+	files, err := s.statement(ctx, name, day, dir, early, used)
+	isEmpty := errors.Is(err, channel.ErrEmptyDay)
+	if err != nil && !isEmpty {
+		return none, fmt.Errorf("download the statement: %w", err)
+	}
+	lines, err := s.lineFilterFor(ctx, statement, day)
+	if err != nil {
+		return none, err
+	}
+	if isEmpty {
 		findings, err := s.allMissing(ctx, name, day)
-		return findings, 0, err
-	} else if err != nil {
-		return nil, 0, fmt.Errorf("download the statement: %w", err)
+		return compared{findings: findings, readings: lines.finish(findings)}, err
 	}
 	orders, err := os.CreateTemp(dir, "orders-*.csv")
 	if err != nil {
-		return nil, 0, err
+		return none, err
 	}
 	if err := errors.Join(s.Payments.WriteOrders(ctx, orders, name, day), orders.Close()); err != nil {
-		return nil, 0, fmt.Errorf("write the orders to compare: %w", err)
+		return none, fmt.Errorf("write the orders to compare: %w", err)
 	}
-	result, err := ordercheck.Compare(ctx, s.Mappings[name], statement, day.Format("20060102"), early, ordercheck.Source{File: orders.Name(), Zone: "UTC"})
+	result, err := ordercheck.Compare(ctx, s.Mappings[name], files, statement.Day, early, ordercheck.Source{File: orders.Name(), Zone: "UTC", Observe: lines.observe})
 	if err != nil {
-		return nil, 0, err
+		return none, err
 	}
-	return result.Findings, result.Run.Matched, nil
+	unreadable := slices.DeleteFunc(slices.Clone(result.Findings), func(f recon.Finding) bool { return f.Class != recon.BadLine })
+	return compared{findings: result.Findings, readings: lines.finish(result.Findings), matched: result.Run.Matched, unreadable: unreadable}, nil
+}
+
+// lineFilterFor catches up once more, so that it finds every history that was committed before the attempt began.
+func (s *Closer) lineFilterFor(ctx context.Context, statement history.Statement, day time.Time) (*lineFilter, error) {
+	from, _ := gateway.Around(day)
+	if err := s.Store.CatchUp(ctx, store.KindPayment, from); err != nil {
+		return nil, err
+	}
+	withHistory, err := s.Payments.WithHistory(ctx, day)
+	if err != nil {
+		return nil, fmt.Errorf("find the payments that have a history: %w", err)
+	}
+	return newLineFilter(statement, withHistory), nil
 }
 
 // allMissing returns the findings of a day on which the channel says it had no transactions.
@@ -176,9 +178,6 @@ func (s *Closer) investigate(ctx context.Context, c *settings.Settings, found *d
 // askAboutMissing reverses our posting only if the channel confirms that the order has ended unpaid. It never refunds.
 // An order that the channel does not know may belong to another account there, so that is left to an operator.
 func (s *Closer) askAboutMissing(ctx context.Context, c *settings.Settings, found *dayCase, p *gateway.Payment) error {
-	if stored, err := s.loadCase(ctx, caseID(&found.Finding)); !problem.IsNotFound(err) && (err != nil || stored.Status == recon.StatusEnded && stored.Who != byDayEnd) {
-		return err // An operator's decision stands.
-	}
 	switch answer, err := s.Payments.Query(ctx, c, p); {
 	case errors.Is(err, errors.ErrUnsupported):
 		found.Text += "; this channel has no queries, so check its next statement or ask it before you reverse the payment"

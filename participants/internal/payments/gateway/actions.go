@@ -60,6 +60,8 @@ func (p *Payment) requestRefund(in RefundRequest, now time.Time) error {
 		return problem.Conflict("wrong_state", "", "the payment was corrected, and nothing is charged")
 	case !p.isCollected():
 		return p.wrongState("refunded")
+	case in.Amount > left && p.verdict().Disputed > 0:
+		return problem.Refused("refund_exceeds_payment", "amount", "%d of the payment can be refunded while %d is disputed, in minor units of %s", left, p.verdict().Disputed, p.Request.Currency)
 	case in.Amount > left:
 		return problem.Refused("refund_exceeds_payment", "amount", "%d of the payment can still be refunded, in minor units of %s", left, p.Request.Currency)
 	case len(p.Refunds) >= maxRefunds:

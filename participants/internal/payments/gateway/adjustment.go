@@ -103,6 +103,8 @@ func (p *Payment) adjust(f *dayend.Finding, act resolution, now moment) (account
 		return wrong("only an order or refund of ours that the statement lists as paid, with our amount, can be booked; POST /adjustments corrects any other")
 	case book && row.State == channelfile.Paid:
 		return nil, nil
+	case p.isOutdated(f):
+		return wrong(outdatedCase)
 	case book && row.State == channelfile.Open:
 		act.Action = actionSucceeded
 		return p.resolve(act, now)

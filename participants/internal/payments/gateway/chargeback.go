@@ -6,6 +6,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/api/client"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/accounting"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/history"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/problem"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/store"
 	"github.com/lockstep-tx/lockstep/region/reconcile/channelfile"
@@ -28,8 +29,10 @@ type Adjusted struct {
 	accounting.Adjustment
 	Merchant, OrderNo, Buyer          string
 	RefundableBefore, RefundableAfter int64
-	Change                            store.Change
-	Branches                          []client.Branch
+	// Withheld is added to the merchant's book.
+	Withheld accounting.Counters
+	Change   store.Change
+	Branches []client.Branch
 }
 
 // PrepareAdjustment commits nothing. f is the case that the adjustment ends, or nil.
@@ -39,7 +42,7 @@ func (s *Service) PrepareAdjustment(ctx context.Context, paymentID, id, channelN
 	if account == "" {
 		return nil, problem.Invalid("payment", "it must be the id of a channel payment; refund a balance payment, or adjust its merchant")
 	}
-	p, stored, err := store.Load[*Payment](ctx, s.Store, account)
+	p, stored, err := s.loadPayment(ctx, account)
 	if err != nil || p == nil {
 		return nil, cmp.Or(err, problem.NotFound("payment", paymentID))
 	}
@@ -49,11 +52,13 @@ func (s *Service) PrepareAdjustment(ctx context.Context, paymentID, id, channelN
 			made.Attempt = a.OrderID
 		}
 	}
-	if f != nil && PaymentOf(f) == p.ID {
+	var purpose history.Purpose
+	var isListed bool
+	if f != nil {
 		made.Attempt = cmp.Or(p.RowOf(f).order, made.Attempt)
-		err = p.admitCase(f)
+		purpose, isListed, err = p.admitCase(f, amount)
 	}
-	if err := cmp.Or(err, p.admitAdjustment(amount), p.admitFee(fee)); err != nil {
+	if err := cmp.Or(err, p.admitAdjustment(amount, isListed), p.admitFee(fee)); err != nil {
 		return nil, err
 	}
 	result := &Adjusted{Merchant: p.Merchant, OrderNo: p.Request.OrderNo, Buyer: p.Request.TopUp, RefundableBefore: p.refundable(), Adjustment: accounting.Adjustment{
@@ -64,35 +69,49 @@ func (s *Service) PrepareAdjustment(ctx context.Context, paymentID, id, channelN
 	}
 	before := p.stake()
 	p.Adjusted = append(p.Adjusted, made)
+	p.history.SetPurpose(id, purpose)
 	p.mayOverdraw = true
 	result.Channel = p.attemptNumbered(made.Attempt).Channel
 	result.RefundableAfter = p.refundable()
 	result.Change = s.Store.Write(account, stored, p)
+	if result.Change.Add, result.Withheld, err = p.historyChanges(); err != nil {
+		return nil, err
+	}
 	result.Branches, err = s.Balances.StakeBranches(before, p.stake())
 	return result, err
 }
 
-// admitCase refuses a case whose difference has another posting, or may still get one.
-func (p *Payment) admitCase(f *dayend.Finding) error {
+// admitCase checks an adjustment against its case. isListed means that a statement shows a sale or refund that justifies the amount.
+func (p *Payment) admitCase(f *dayend.Finding, amount int64) (_ history.Purpose, isListed bool, _ error) {
 	row := p.RowOf(f)
-	if earlier := p.adjustmentOf(cmp.Or(row.Refund, row.order)); earlier != nil && earlier.At.UnixMilli() >= f.FoundMS {
-		return problem.Conflict("wrong_state", "case", "the action %s has already corrected this difference; repeat it to end the case", earlier.Action)
-	}
 	if _, open := p.undecided(row.Refund); open != nil {
-		return problem.Conflict("wrong_state", "case", "the refund is posted when its channel answers; wait for that or use POST /payments/%s/resolve, and then adjust what still differs", open.ID)
+		return history.Purpose{}, false, problem.Conflict("wrong_state", "case", "the refund is posted when its channel answers; wait for that or use POST /payments/%s/resolve, and then adjust what still differs", open.ID)
 	}
-	if row.State == channelfile.Paid && row.ListedAsPaid(f) {
-		return problem.Conflict("wrong_state", "case", "the statement's amount has been posted since; close the case")
+	if d, isJudged := p.differenceOf(f); isJudged {
+		if d.IsEstimate {
+			return d.Purpose(), false, nil
+		}
+		return d.Purpose(), history.IsAboutRow(d.Purpose().Class), wrongAmount(amount, d.Amount, p.Request.Currency)
 	}
-	return nil
+	earlier := p.adjustmentOf(cmp.Or(row.Refund, row.order))
+	isCorrected := earlier != nil && earlier.At.UnixMilli() >= f.FoundMS || row.State == channelfile.Paid && row.ListedAsPaid(f)
+	if isCorrected || p.isOutdated(f) {
+		return history.Purpose{}, false, problem.Conflict("wrong_state", "case", outdatedCase)
+	}
+	_, currency := CorrectionOf(f)
+	return UnjudgedPurpose(f), currency != "" && history.IsAboutRow(f.Class), CheckCorrection(f, amount, p.Request.Currency)
 }
 
-func (p *Payment) admitAdjustment(amount int64) error {
+// admitAdjustment keeps a payment between nothing and its amount. Only a statement can show that more was collected.
+func (p *Payment) admitAdjustment(amount int64, isListed bool) error {
 	if p.Outcome == "" || len(p.Attempts) == 0 {
 		return p.wrongState("adjusted")
 	}
-	if collected := p.kept() + p.refunded(); collected+amount < 0 {
-		return problem.Refused("adjustment_exceeds_payment", "amount", "the channel has collected %d that it has not taken back, in minor units of %s", collected, p.Request.Currency)
+	if p.collected()+amount < 0 {
+		return problem.Refused("adjustment_exceeds_payment", "amount", "the channel has collected %d that it has not taken back, in minor units of %s", p.collected(), p.Request.Currency)
+	}
+	if most := max(0, p.Request.Amount-p.collected(), history.Judge(p.forJudge()).TakenBack); amount > most && !isListed {
+		return problem.Refused("adjustment_exceeds_payment", "amount", "at most %d can be credited, in minor units of %s; more needs the case of a statement that lists it", most, p.Request.Currency)
 	}
 	return nil
 }

@@ -39,7 +39,7 @@ func (s *Service) create(ctx context.Context, from Caller, in paymentRequest) (p
 		if err != nil {
 			return err
 		}
-		if p, err = store.Decode[*Payment](accounts[0]); err != nil {
+		if p, err = decodePayment(accounts[0]); err != nil {
 			return err
 		} else if p != nil {
 			return s.checkRepeat(p, in)

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/participants/internal/jsonapi"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/history"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/problem"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/store"
 	"github.com/lockstep-tx/lockstep/region/reconcile/channelfile"
@@ -66,6 +67,21 @@ func (s *Service) EachRow(ctx context.Context, name string, day time.Time, visit
 	})
 }
 
+// WithHistory returns the ids of this region's payments around a day about which day end has recorded something.
+func (s *Service) WithHistory(ctx context.Context, day time.Time) (map[string]bool, error) {
+	ids := map[string]bool{}
+	from, to := Around(day)
+	const clause = "kind = ? AND updated_ms >= ? AND created_ms < ? AND state LIKE ?"
+	err := s.Store.Scan(ctx, clause, []any{store.KindPayment, from, to, "%" + history.CounterPrefix + "%"}, func(_ string, a store.Account) error {
+		p, err := decodePayment(a)
+		if p != nil && p.history.HasStatements() {
+			ids[p.ID] = true
+		}
+		return err
+	})
+	return ids, err
+}
+
 // UsedChannels returns the channels with an order or refund that was created or completed on a day, whatever the settings have now.
 // onDay reports whether a time belongs to that day at a channel.
 func (s *Service) UsedChannels(ctx context.Context, day time.Time, onDay func(channel string, t time.Time) bool) (map[string]bool, error) {
@@ -86,7 +102,7 @@ func (s *Service) UsedChannels(ctx context.Context, day time.Time, onDay func(ch
 func (s *Service) eachPayment(ctx context.Context, day time.Time, visit func(*Payment) error) error {
 	from, to := Around(day)
 	return s.Store.Scan(ctx, "kind = ? AND updated_ms >= ? AND created_ms < ?", []any{store.KindPayment, from, to}, func(_ string, a store.Account) error {
-		p, err := store.Decode[*Payment](a)
+		p, err := decodePayment(a)
 		if err != nil {
 			return err
 		}
@@ -100,6 +116,9 @@ type OrderRow struct {
 	Amount                  int64
 	State                   channelfile.State
 	At, created             time.Time
+	// channel is where it is listed. isBooked means that it is paid only by the action book.
+	channel  string
+	isBooked bool
 }
 
 func (r OrderRow) record() []string {
@@ -118,12 +137,14 @@ func (p *Payment) orderRows(channelName string) (rows []OrderRow) {
 		case Failed, Closed:
 			status = channelfile.Failed
 		}
-		if made := p.adjustmentOf(cmp.Or(refundID, orderID)); made != nil && made.Action == ActionBook {
+		made := p.adjustmentOf(cmp.Or(refundID, orderID))
+		isBooked := made != nil && made.Action == ActionBook
+		if isBooked {
 			status, at = channelfile.Paid, made.ListedAt
 		} else if made != nil {
 			status = channelfile.Failed
 		}
-		rows = append(rows, OrderRow{orderID, refundID, p.Request.Currency, amount, status, at, created})
+		rows = append(rows, OrderRow{orderID, refundID, p.Request.Currency, amount, status, at, created, channelName, isBooked})
 	}
 	for _, a := range p.Attempts {
 		switch {

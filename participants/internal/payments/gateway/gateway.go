@@ -65,7 +65,7 @@ type Balances interface {
 
 // Continue does the background work that is due on a stored payment.
 func (s *Service) Continue(ctx context.Context, a store.Account) error {
-	p, err := store.Decode[*Payment](a)
+	p, err := decodePayment(a)
 	if err != nil {
 		return err
 	}

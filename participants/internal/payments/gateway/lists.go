@@ -129,7 +129,7 @@ func (p *Payment) applyRecord(e *accounting.Entry, counters map[string]int64) {
 
 // Items returns what a stored payment lists.
 func Items(account string, a store.Account) ([]listing.Item, error) {
-	p, err := store.Decode[*Payment](a)
+	p, err := decodePayment(a)
 	if p == nil || err != nil {
 		return nil, err
 	}

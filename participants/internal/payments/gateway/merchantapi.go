@@ -11,7 +11,6 @@ import (
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/accounting"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/problem"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/settings"
-	"github.com/lockstep-tx/lockstep/participants/internal/payments/store"
 )
 
 const (
@@ -54,7 +53,7 @@ func (s *Service) OwnPayment(ctx context.Context, merchant, id string) (*Payment
 	if PaymentAccount(id) == "" {
 		return nil, problem.NotFound("payment", id)
 	}
-	p, a, err := store.Load[*Payment](ctx, s.Store, PaymentAccount(id))
+	p, a, err := s.loadPayment(ctx, PaymentAccount(id))
 	switch {
 	case err != nil:
 		return nil, err

@@ -19,7 +19,16 @@ func (p *Payment) isCharged() bool {
 }
 
 // isCollected also covers an unpaid order of which an adjustment has found money at the channel.
-func (p *Payment) isCollected() bool { return p.isCharged() || p.adjustedTotal() > 0 }
+// It is false for a sale that no statement lists, once adjustments have taken all of it back.
+func (p *Payment) isCollected() bool {
+	if len(p.Adjusted) > 0 && p.collected() == 0 && p.verdict().IsUnlisted {
+		return false
+	}
+	return p.isCharged() || p.adjustedTotal() > 0
+}
+
+// collected is what the channel has collected and has not taken back, before any refund.
+func (p *Payment) collected() int64 { return p.kept() + p.refunded() }
 
 func (p *Payment) isCorrected() bool { return len(p.Adjustments)+len(p.Adjusted) > 0 }
 
@@ -42,7 +51,10 @@ func (p *Payment) kept() int64 {
 // returned is the running total that conversions round, so that returning everything returns exactly the gross.
 func (p *Payment) returned() int64 { return p.Request.Amount - p.kept() }
 
-func (p *Payment) refundable() int64 { return max(0, p.kept()-p.RefundTotal(Processing)) }
+// refundable leaves out what an open case says that the payer may already have.
+func (p *Payment) refundable() int64 {
+	return max(0, p.kept()-p.RefundTotal(Processing)-p.verdict().Disputed)
+}
 
 // refundSource returns a new refund's Attempt, and the most that one refund can return. An adjustment may have found that another
 // attempt was collected too. A channel returns only its own order's money, so such a second charge is refunded first.

@@ -7,6 +7,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/participants/internal/channel"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/accounting"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/history"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/messages"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/risk"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/store"
@@ -77,6 +78,9 @@ type Payment struct {
 	// SealedCard replaces Request.CardToken if the service has a keyset; see cards.go.
 	SealedCard []byte `json:"sealed_card,omitempty"`
 
+	// history is stored in the account's counters. counters are those that it was read from; see decodePayment.
+	history  history.Record
+	counters map[string]int64
 	// written is the version that this process has just committed, if any. The next step can start from it without a read.
 	written store.Record
 	// mayOverdraw is core.Stake.MayOverdraw for the next commit.

@@ -37,6 +37,8 @@ type PaymentView struct {
 	// Adjusted is the same for operators' adjustments, such as chargebacks.
 	Adjusted   int64 `json:"adjusted,omitempty"`
 	Refundable int64 `json:"refundable"`
+	// Disputed is what open cases say that the channel has taken back. It is not refundable.
+	Disputed int64 `json:"disputed,omitempty"`
 }
 
 type attemptView struct {
@@ -74,7 +76,7 @@ func (p *Payment) View() PaymentView {
 		ID: p.ID, Merchant: p.Merchant, OrderNo: p.Request.OrderNo, State: state, Reason: reason, Method: p.Request.Method,
 		Amount: p.Request.Amount, Currency: p.Request.Currency, Refunded: p.refunded(), Created: p.Created, Expires: p.Expires, PaidAt: p.paidAt(),
 		Risk: p.Risk, Route: p.Route, Terms: p.Terms, Attempts: []attemptView{}, Legs: p.Legs, Notifications: p.Notices,
-		TopUp: p.Request.TopUp, Corrected: p.corrected(), Adjusted: p.adjustedTotal(), Refundable: p.refundable(),
+		TopUp: p.Request.TopUp, Corrected: p.corrected(), Adjusted: p.adjustedTotal(), Refundable: p.refundable(), Disputed: p.verdict().Disputed,
 	}
 	if v.State == AwaitingPayer {
 		v.PayURL = p.last().PayURL

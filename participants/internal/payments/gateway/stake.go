@@ -81,7 +81,7 @@ func (s *Service) checkUnchanged(ctx context.Context, p *Payment, changes []stor
 // ClaimOf returns the channel payment that holds an order number in this region's database, or nil.
 func (s *Service) ClaimOf(ctx context.Context, merchant, orderNo string) (*Payment, error) {
 	stored, _, readErr := s.Store.Local(ctx, PaymentAccount(PaymentID(merchant, orderNo)))
-	p, err := store.Decode[*Payment](stored)
+	p, err := decodePayment(stored)
 	if err := cmp.Or(readErr, err); err != nil || p == nil || !p.stake().Claimed {
 		return nil, err
 	}

@@ -218,7 +218,7 @@ schemas:
 
   Payout:
     type: object
-    description: amount is carried_in plus net less carried_out. A negative total pays nothing and is carried.
+    description: amount is carried_in plus net less carried_out. A negative total pays nothing and is carried, and so is what open cases have withheld.
     required: [currency, carried_in, net, amount, carried_out]
     properties:
       currency: {$ref: "#/components/schemas/Currency"}
@@ -227,6 +227,7 @@ schemas:
       amount: {$ref: "#/components/schemas/Amount"}
       carried_out: {$ref: "#/components/schemas/Amount"}
       held: {type: boolean, description: A payout hold has carried the total.}
+      withheld: {$ref: "#/components/schemas/Amount"}
 
   Line:
     type: object

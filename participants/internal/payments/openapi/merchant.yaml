@@ -191,6 +191,7 @@ components:
         corrected: {$ref: "#/components/schemas/Amount"}
         adjusted: {$ref: "#/components/schemas/Amount"}
         refundable: {$ref: "#/components/schemas/Amount"}
+        disputed: {$ref: "#/components/schemas/Amount"}
         pay_url: {type: string, description: Show it as a QR code while the state is awaiting_payer.}
         pay_params: {$ref: "#/components/schemas/PayParams"}
         top_up: {type: string}

@@ -597,6 +597,7 @@ components:
         corrected: {$ref: "#/components/schemas/Amount"}
         adjusted: {$ref: "#/components/schemas/Amount"}
         refundable: {$ref: "#/components/schemas/Amount"}
+        disputed: {$ref: "#/components/schemas/Amount"}
         pay_url: {type: string}
         pay_params: {$ref: "#/components/schemas/PayParams"}
         top_up: {type: string}
@@ -781,7 +782,7 @@ components:
         at: {$ref: "#/components/schemas/Time"}
     Case:
       type: object
-      description: A difference between the payments and a channel's statement. file, part, line and raw locate it in the statement.
+      description: A difference between the payments and a channel's statement. file, part, line and raw locate it in the statement. correction is the adjustment that would end it.
       required: [id, channel, kind, day, class, status, text, found_ms]
       properties:
         id: {type: string}
@@ -801,6 +802,7 @@ components:
         merchant: {type: string}
         order_no: {type: string}
         candidates: {type: array, items: {$ref: "#/components/schemas/CaseCandidate"}}
+        correction: {$ref: "#/components/schemas/Amount"}
         outcome: {type: string}
         who: {type: string}
         attempts: {type: integer}

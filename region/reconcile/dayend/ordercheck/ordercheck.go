@@ -47,6 +47,7 @@ func Compare(ctx context.Context, mapping *channelfile.Mapping, statements []str
 		book.Now = func() time.Time { return time.Now().AddDate(0, 0, 2) }
 	}
 	book.OpaqueReferences = true
+	book.Observe = source.Observe
 	m := *mapping
 	// The orders decide the keys of a channel's statement, whereas a bank's statement decides those of the orders.
 	ours := &orders{db: book.DB}

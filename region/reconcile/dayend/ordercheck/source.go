@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/region/reconcile/channelfile"
+	"github.com/lockstep-tx/lockstep/region/reconcile/dayend"
 )
 
 // Source is a team's orders: a file, or a query on a database.
@@ -30,6 +31,8 @@ type Source struct {
 	Sheet string
 	// Tolerance is how far an order's time may be from the statement's, if that is more than the mapping's straddle.
 	Tolerance time.Duration
+	// Observe is dayend.Book.Observe.
+	Observe func(ours, theirs []dayend.Row)
 }
 
 var standardColumns = []string{"order_no", "merchant", "refund_no", "amount", "amount_minor", "currency", "status", "paid_at"}

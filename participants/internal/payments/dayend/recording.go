@@ -1,0 +1,160 @@
+package dayend
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/gateway"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/history"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/problem"
+	recon "github.com/lockstep-tx/lockstep/region/reconcile/dayend"
+)
+
+// This file stores what a comparison has found. A payment's lines go into its history, which decides its cases.
+// Any other finding is a case by itself.
+
+// recording is that work for one statement.
+type recording struct {
+	*reviewer
+	attempt *attempt
+	compared
+	early bool
+	// own has the payments among the readings that exist. standing has this statement's cases by id.
+	own      map[string]bool
+	standing map[string]*dayCase
+}
+
+func (r *recording) run(ctx context.Context) error {
+	r.own, r.standing = map[string]bool{}, map[string]*dayCase{}
+	r.fresh, r.prepare, r.stored = r.attempt.Statement, r.prepareCase, r.noteCase
+	for _, id := range slices.Sorted(maps.Keys(r.readings)) {
+		if err := r.recordPayment(ctx, id); err != nil {
+			return fmt.Errorf("payment %s: %w", id, err)
+		}
+	}
+	if err := r.reviewOthers(ctx); err != nil {
+		return err
+	}
+	return r.storeOtherFindings(ctx)
+}
+
+func (r *recording) recordPayment(ctx context.Context, id string) error {
+	reading := *r.readings[id]
+	reading.Number, reading.IsPartial = r.attempt.number, len(r.unreadable) > 0
+	_, err := r.Payments.EditHistory(ctx, id, func(p *gateway.Payment) error {
+		isMentioned := len(reading.Lines)+len(reading.Missing) > 0
+		if isMentioned || p.History().Mentions(reading.Statement) {
+			p.History().Add(reading)
+		}
+		return nil
+	})
+	if problem.IsNotFound(err) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	r.own[id] = true
+	return r.review(ctx, id)
+}
+
+// reviewOthers judges the channel's other open cases again, because a refund's result may have ended one.
+func (r *recording) reviewOthers(ctx context.Context) error {
+	for _, id := range slices.Sorted(maps.Keys(r.open)) {
+		if r.readings[id] != nil || !slices.ContainsFunc(r.open[id], func(f recon.Finding) bool { return f.Channel == r.attempt.Channel }) {
+			continue
+		}
+		if err := r.review(ctx, id); err != nil && !problem.IsNotFound(err) {
+			return fmt.Errorf("payment %s: %w", id, err)
+		}
+	}
+	return nil
+}
+
+// prepareCase adds the position of a case's line, and asks the channel.
+func (r *recording) prepareCase(ctx context.Context, c *dayCase) error {
+	for _, f := range r.findings {
+		isItsLine := f.Theirs != nil && c.Theirs != nil && f.Theirs.AtMS == c.Theirs.AtMS && f.Theirs.Signed() == c.Theirs.Signed()
+		switch isUnlisted := f.Theirs == nil && c.Class == recon.Long; {
+		case f.Key != c.Key:
+		case isUnlisted && f.Class == recon.StateDiffers:
+			c.Text = f.Text
+		case isUnlisted, isItsLine:
+			c.File, c.Part, c.Line, c.Raw, c.Candidates = f.File, f.Part, f.Line, f.Raw, f.Candidates
+		}
+	}
+	return r.investigate(ctx, r.settings, c, r.early)
+}
+
+func (r *recording) noteCase(c *dayCase) { r.standing[c.ID] = c }
+
+// isJudged reports whether a payment's history decides a finding of this statement.
+func (r *recording) isJudged(f recon.Finding) bool {
+	return r.own[gateway.PaymentOf(&f)] && history.IsJudged(f.Class)
+}
+
+func (r *recording) storeOtherFindings(ctx context.Context) error {
+	earlier, err := r.listCases(ctx, r.attempt.Channel, r.attempt.Day, true, -1)
+	if err != nil {
+		return fmt.Errorf("read the day's cases: %w", err)
+	}
+	earlier = slices.DeleteFunc(earlier, r.isJudged)
+	findings := slices.DeleteFunc(slices.Clone(r.findings), func(f recon.Finding) bool {
+		isLateOrRepeated := f.Class == recon.TimeDiffers && r.own[gateway.PaymentOf(&f)] // The history knows which.
+		return r.isJudged(f) || isLateOrRepeated
+	})
+	isComplete := len(r.unreadable) == 0
+	if isComplete {
+		findings = append(findings, revisions(earlier, findings)...)
+	}
+	for _, f := range findings {
+		f.Channel, f.Day, f.Status = r.attempt.Channel, r.attempt.Day, recon.StatusOpen
+		f.Correction, _ = gateway.CorrectionOf(&f)
+		found := &dayCase{f}
+		if err := r.investigate(ctx, r.settings, found, r.early); err != nil {
+			return fmt.Errorf("investigate %.80q: %w", f.Key, err)
+		}
+		stored, err := r.openCase(ctx, found.Finding)
+		if err != nil {
+			return fmt.Errorf("store the case of %.80q: %w", f.Key, err)
+		}
+		r.noteCase(stored)
+	}
+	for _, f := range earlier {
+		if isGone := f.Status == recon.StatusOpen && r.standing[f.ID] == nil; isGone && (isComplete || f.Class == recon.BadLine) {
+			if _, err := r.endCase(ctx, f.ID, byDayEnd, noLongerFound); err != nil {
+				return fmt.Errorf("end case %s: %w", f.ID, err)
+			}
+		}
+	}
+	return nil
+}
+
+// revisions questions each adjusted case whose difference a later comparison no longer finds as it was.
+func revisions(cases, findings []recon.Finding) (all []recon.Finding) {
+	listed := func(f recon.Finding) int64 { return cmp.Or(f.Theirs, &recon.Row{}).Amount }
+	for _, c := range cases {
+		isSame := func(f recon.Finding) bool { return f.Class == c.Class && f.Key == c.Key && listed(f) == listed(c) }
+		if c.Class != history.Revised && strings.HasPrefix(c.Outcome, adjustedPrefix) && !slices.ContainsFunc(findings, isSame) {
+			all = append(all, recon.Finding{
+				Kind: c.Kind, Class: history.Revised, Key: c.Key, Line: c.Line,
+				Text: fmt.Sprintf("the difference of case %s has changed or is gone since it was %s; check the statement, and adjust again", c.ID, c.Outcome),
+			})
+		}
+	}
+	return all
+}
+
+// count adds the statement's cases to its result.
+func (r *recording) count(result *reconciled) {
+	for _, c := range r.standing {
+		if c.Status == recon.StatusOpen {
+			result.Cases++
+		} else if c.Who == byDayEnd {
+			result.Resolved++
+		}
+	}
+}

@@ -1,0 +1,161 @@
+package payments
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/participants/internal/channel"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/gateway"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/history"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/store"
+)
+
+// withSales returns a channel that lists each order on its first day, with 1000.
+func withSales(t *testing.T, orderNos ...string) *troubledDays {
+	d := &troubledDays{joinedFixture: newJoined(t, func(f *joinedFixture) { f.clockMS.Store(firstMorning.UnixMilli()) })}
+	d.useModelLayout()
+	d.bill = d.statement
+	d.configure(`,"require_reconciliation":true`)
+	for _, orderNo := range orderNos {
+		s := &troubledSale{orderNo: orderNo, id: d.want(pay, card(orderNo, 1000, ""), 200, "paid").ID, amount: 1000}
+		d.sales = append(d.sales, s)
+		d.list(s, "SALE", 0, s.amount)
+	}
+	return d
+}
+
+// endDay ends a day on a later morning.
+func (d *troubledDays) endDay(n, status int, text string) {
+	d.t.Helper()
+	d.clockMS.Store(max(d.clockMS.Load(), firstMorning.AddDate(0, 0, n+1).UnixMilli()) + time.Minute.Milliseconds())
+	d.private("POST /day-end", fmt.Sprintf(`{"day":%q}`, dayNumbered(n)), status, text)
+}
+
+func TestAPaymentIsCarriedUntilALineConfirmsIt(t *testing.T) {
+	d := withSales(t, "listed", "late")
+	d.lines[1].day = 1
+	d.endDay(0, 200, "")
+	d.private("GET /merchants/shop/settlements/"+today, "", 200, `"amount":990,"carried_out":990,"withheld":990`)
+	late := d.openCases("long late")["long late"]
+	d.endDay(1, 200, "")
+	d.openCases()
+	d.private(late, `{"action":"reverse","reason":"r"}`, 409, "already ended")
+	equal(t, "the payouts", d.paidOut(), 1980)
+}
+
+func TestAWaiverOrAClosedCaseReleasesAnUnconfirmedPayment(t *testing.T) {
+	d := withSales(t, "closed", "waived")
+	d.lines = nil
+	d.endDay(0, 200, "")
+	d.private(d.openCases("long closed", "long waived")["long closed"], `{"action":"close","reason":"confirmed by phone"}`, 200, "")
+	d.endDay(1, 200, "")
+	equal(t, "the payouts after the close", d.paidOut(), 990)
+	d.private("POST /settlements", `{"cycle":"`+dayNumbered(2)+`","early":true,"waiver":"urgent"}`, 200, `"amount":990`)
+}
+
+func TestASecondLineOpensACaseInWhicheverOrderTheDaysAreCompared(t *testing.T) {
+	for _, days := range [][]int{{0, 1}, {1, 0}} {
+		t.Run(fmt.Sprint(days), func(t *testing.T) {
+			d := withSales(t, "twice")
+			d.list(d.sales[0], "SALE", 1, 1000)
+			d.clockMS.Store(firstMorning.AddDate(0, 0, 2).UnixMilli())
+			for _, day := range days {
+				d.private("POST /day-end", fmt.Sprintf(`{"day":%q,"settle":false}`, dayNumbered(day)), 200, "")
+			}
+			d.openCases("duplicate twice")
+			d.lines = d.lines[:1]
+			d.endDay(1, 200, "")
+			d.openCases()
+		})
+	}
+}
+
+func TestAnUnreadableReissueRemovesNoDisputeAndStopsThePayout(t *testing.T) {
+	d := withSales(t, "disputed", "other")
+	dispute := d.list(d.sales[0], "CHARGEBACK", 0, -300)
+	d.clockMS.Store(firstMorning.AddDate(0, 0, 1).UnixMilli())
+	d.private("POST /day-end", `{"day":"`+today+`","settle":false}`, 200, "")
+	dispute.unreadable = true
+	d.endDay(0, 503, "unreadable")
+	d.openCases("bad-line", "dispute disputed", "uncompared")
+	d.private("POST /settlements", `{"cycle":"`+today+`"}`, 409, "uncompared")
+	d.want(on("disputed", "refunds"), `{"refund_no":"r","amount":701}`, 422, "300 is disputed")
+}
+
+func TestAnEarlierVersionDoesNotReplaceItsReissue(t *testing.T) {
+	d := withSales(t, "1")
+	d.bill = func(name, day string) (channel.File, error) {
+		file, err := d.statement(name, day)
+		if name == "cheap" {
+			d.bill = d.statement
+			d.list(d.sales[0], "CHARGEBACK", 0, -300)
+			d.endDay(0, 200, "")
+		}
+		return file, err
+	}
+	d.endDay(0, 503, "another comparison")
+	equal(t, "disputed", d.get("1").Disputed, 300)
+}
+
+func TestACreditIsBounded(t *testing.T) {
+	d := withSales(t, "won", "disputed")
+	d.list(d.sales[1], "CHARGEBACK", 0, -300)
+	d.private(postAdjustment, chargeback("a", "won", -300), 200, "")
+	equal(t, "a mistyped credit", d.adjust(jsonBody{"payment": d.sales[0].id, "amount": 3000}), 422)
+	equal(t, "the won dispute", d.adjust(jsonBody{"payment": d.sales[0].id, "amount": 300}), 200)
+	d.endDay(0, 200, "")
+	d.private(postAdjustment, ofCase("b", d.openCases("dispute disputed")["dispute disputed"], `"amount":300`), 422, "difference is -300")
+	equal(t, "more than all fees", d.adjust(jsonBody{"merchant": "shop", "fee": -21}), 422)
+	equal(t, "all fees", d.adjust(jsonBody{"merchant": "shop", "fee": -20}), 200)
+}
+
+func TestAMissingPaymentThatIsAdjustedToZeroIsNotPaid(t *testing.T) {
+	d := withSales(t, "1")
+	d.lines = nil
+	d.endDay(0, 200, "")
+	d.private(postAdjustment, ofCase("a", d.openCases("long 1")["long 1"], `"amount":-1000,"fee":-10`), 200, "")
+	d.want(pay, card("1", 1000, ""), 409, "/problems/reversed")
+	d.private("GET /payments?state=failed", "", 200, `"reason":"reversed"`)
+}
+
+// forgetHistories leaves what an older release stores: the cases, the adjustments and the day's report.
+func (d *troubledDays) forgetHistories() {
+	var changes []store.Change
+	must(d.t, d.store.Scan(d.t.Context(), "updated_ms > 0", nil, func(id string, a store.Account) error {
+		change := store.Change{Account: id, Add: map[string]int64{}}
+		for name, n := range a.Counters {
+			if strings.HasPrefix(name, history.CounterPrefix) || strings.HasPrefix(name, "withheld|") {
+				change.Add[name] = -n
+			}
+		}
+		if strings.HasPrefix(id, "day/statement-") {
+			change = d.store.Write(id, a, struct{}{})
+		}
+		changes = append(changes, change)
+		return nil
+	}))
+	var failures error
+	for _, change := range changes {
+		failures = errors.Join(failures, d.store.Commit(d.t.Context(), change))
+	}
+	must(d.t, failures)
+}
+
+func TestTheDaysOfAnOlderReleaseAreJudgedByTheirCases(t *testing.T) {
+	d := withSales(t, "late", "adjusted", "twice", "disputed")
+	d.lines[0].day, d.lines[1].day = 1, 1
+	d.list(d.sales[2], "SALE", 1, 1000)
+	d.list(d.sales[3], "CHARGEBACK", 0, -300)
+	d.list(d.sales[3], "CHARGEBACK", 1, -300)
+	d.endDay(0, 200, "")
+	cases := d.openCases("dispute disputed", "long adjusted", "long late")
+	d.private(postAdjustment, ofCase("a", cases["long adjusted"], `"amount":-1000`), 200, "")
+	d.private(postAdjustment, ofCase("b", cases["dispute disputed"], `"amount":-300`), 200, "")
+	d.forgetHistories()
+	d.endDay(1, 200, "")
+	d.openCases("dispute disputed", "duplicate twice", "revised adjusted")
+	equal(t, "disputed", d.want("GET /v1/payments/"+gateway.PaymentID("shop", "disputed"), "", 200, "").Disputed, 300)
+}
