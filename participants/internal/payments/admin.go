@@ -1,8 +1,9 @@
 package payments
 
 import (
-	"cmp"
+	"bytes"
 	"context"
+	"encoding/pem"
 	"io"
 	"maps"
 	"net/http"
@@ -29,7 +30,10 @@ func parseBody[T any](r *http.Request, parse func(string) (T, error)) (none T, _
 func parseWhole[T any](r *http.Request, parse func(string) (T, error)) (T, error) {
 	return parseBody(r, func(text string) (T, error) {
 		document, err := parse(text)
-		return document, cmp.Or(err, settings.RefuseNullPrices(text))
+		if err != nil { // Only a document that was parsed has a bounded depth.
+			return document, err
+		}
+		return document, settings.RefuseNullPrices(text)
 	})
 }
 
@@ -135,6 +139,11 @@ func (s *Service) merchantEdit(r *http.Request, name string) settings.Edit[*sett
 
 // admitMerchant also opens the merchant's balance account.
 func (s *Service) admitMerchant(ctx context.Context, name string, m *settings.Merchant) error {
+	for i, text := range m.PublicKeys { // Parsing allows this, because an older release may have stored it.
+		if _, rest := pem.Decode([]byte(text)); len(rest) < len(text) && len(bytes.TrimSpace(rest)) > 0 {
+			return problem.Invalid("public_keys", "key %d has text after the public key; give only that one PEM block, and replace the key if the rest is its private half", i+1)
+		}
+	}
 	if m.RateLimit != nil || m.HasRSAKey() {
 		if err := s.requireAudited(ctx, "an RSA key or a rate limit"); err != nil {
 			return err

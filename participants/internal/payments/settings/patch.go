@@ -55,6 +55,23 @@ func merge(target, patch map[string]any) map[string]any {
 	return target
 }
 
+// checkRemovals refuses a null whose name differs from a stored field only in letter case, because it would remove nothing.
+func checkRemovals(stored, patch map[string]any) error {
+	for field, old := range stored {
+		for name, value := range patch {
+			if _, exists := stored[name]; value == nil && !exists && strings.EqualFold(name, field) {
+				return problem.Invalid(name, "to remove the field, write %s", field)
+			}
+		}
+		oldObject, _ := old.(map[string]any)
+		nested, _ := patch[field].(map[string]any)
+		if err := checkRemovals(oldObject, nested); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // patch returns missing if the document does not exist.
 func (c *cache[T]) patch(ctx context.Context, s *store.Store, id string, p Patch, edit Edit[T], missing error) (T, error) {
 	return c.replace(ctx, s, id, edit, func(current store.Account) (none T, _ error) {
@@ -66,6 +83,9 @@ func (c *cache[T]) patch(ctx context.Context, s *store.Store, id string, p Patch
 			return none, fmt.Errorf("decode version %d of %s: %w", current.Version, id, err)
 		}
 		delete(stored, "version")
+		if err := checkRemovals(stored, p); err != nil {
+			return none, err
+		}
 		return c.parse(string(store.Encode(merge(stored, p))))
 	})
 }

@@ -120,11 +120,20 @@ func difference(current store.Account, next string) (accounting.Action, error) {
 			record.New["truncated"] = true
 		default:
 			room -= size
-			record.Old[path] = before[path]
-			record.New[path] = after[path]
+			record.Old[path] = withoutQuery(path, before[path])
+			record.New[path] = withoutQuery(path, after[path])
 		}
 	}
 	return record, cmp.Or(beforeErr, afterErr)
+}
+
+// withoutQuery hides the part of a URL that may have a token. The audit trail is never deleted, and the daily report shows it.
+func withoutQuery(path string, value any) any {
+	text, isText := value.(string)
+	if address, _, hasQuery := strings.Cut(text, "?"); isText && hasQuery && strings.HasSuffix(path, "url") {
+		return address + "?…"
+	}
+	return value
 }
 
 func isEmptyList(encoded string) bool { return encoded == "null" || encoded == "[]" }
