@@ -60,7 +60,7 @@ func TestImportsFollowTheLayers(t *testing.T) {
 // A pure package may use the types of packages that do I/O, but it has no context, no clock and no randomness with which to call them.
 func TestThePaymentCoreIsPure(t *testing.T) {
 	impure := regexp.MustCompile(`(?m)"(context|os|io|net|database/sql|log/slog|math/rand(/v2)?|crypto/rand)"$|\btime\.(Now|Since|Until|Sleep|After)\b|^\s*go `)
-	for _, name := range []string{"participants/internal/payments/core", "participants/internal/payments/accounting", "participants/internal/repeat"} {
+	for _, name := range []string{"participants/internal/payments/core", "participants/internal/payments/accounting", "participants/internal/payments/history", "participants/internal/repeat"} {
 		files, err := filepath.Glob("../" + name + "/*.go")
 		if err != nil || len(files) == 0 {
 			t.Fatalf("list the files of %s: %v", name, err)

@@ -28,6 +28,7 @@ type paymentsCmd struct {
 	PublicListen  string   `help:"Address for merchants and channel callbacks. An address off loopback requires --public-cert." placeholder:"ADDRESS"`
 	Channels      string   `help:"File with the channel accounts and their keys." placeholder:"FILE"`
 	Mappings      string   `help:"Directory with each channel's statement mapping, recon-NAME.yaml. Defaults to the directory of --channels." placeholder:"DIR"`
+	BankMapping   string   `help:"Mapping file of the bank account's statements, with the kind bill and a source. Day end then compares them with the books." placeholder:"FILE"`
 	SigningKey    string   `help:"Ed25519 private key in PEM that signs messages and notifications. Use the same key in every region." placeholder:"FILE"`
 	Keyset        string   `help:"Keyset that encrypts card tokens; see lockstep keyset create. Use the same one in every region." placeholder:"FILE"`
 	RegionsFile   string   `help:"The regions file. Messages to subscribers' topics go to the Kafka that it lists for --region." placeholder:"FILE"`
@@ -174,6 +175,11 @@ func (c *paymentsCmd) readFiles(set *assembly) (payments.Config, error) {
 		config.Mappings[name], err = channelfile.LoadMapping(filepath.Join(cmp.Or(c.Mappings, filepath.Dir(c.Channels)), "recon-"+name+".yaml"))
 		if err != nil {
 			return config, fmt.Errorf("--mappings: day end needs the layout of channel %s's statements: %w", name, err)
+		}
+	}
+	if c.BankMapping != "" {
+		if config.BankMapping, err = payments.LoadBankMapping(c.BankMapping, config.Channels); err != nil {
+			return config, fmt.Errorf("--bank-mapping: %w", err)
 		}
 	}
 	if c.RegionsFile == "" {

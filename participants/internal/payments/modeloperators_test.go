@@ -62,6 +62,7 @@ func (m *model) sendHold() {
 	merchant := oneWith(m, m.merchants, func(merchant *ledgerMerchant) bool { return merchant.isHeld })
 	merchant.isHeld = m.oneIn(2)
 	m.private("POST /merchants/"+m.eitherName(merchant)+"/hold", jsonBody{"held": merchant.isHeld, "reason": "review"}, accepted)
+	m.private("POST /merchants/"+m.eitherName(merchant)+"/refund-limit", jsonBody{"max_debt": 1_000_000, "reason": "more than it takes"}, accepted)
 }
 
 func (m *model) sendAdjustment() {

@@ -87,6 +87,7 @@ func (s *Service) Handler() http.Handler {
 		route("POST /payments/{id}/refunds", s.whenJoined(s.refundAny))
 		route("POST /merchants/{id}/earlier-income", s.whenJoined(s.postAdoption))
 		route("POST /merchants/{id}/hold", s.whenAudited(s.forMerchantInPath(s.books.PostHold)))
+		route("POST /merchants/{id}/refund-limit", s.whenAudited(s.forMerchantInPath(s.refundLimits.Post)))
 		route("POST /adjustments", s.whenAudited(s.adjustments.Post))
 		route("GET /adjustments/{number}", s.adjustments.Get)
 		route("GET /audit", s.getAudit)
@@ -144,10 +145,14 @@ func (s *Service) getBalances(r *http.Request) (any, error) {
 	}
 	currency, income, err := s.Balances.Income(r.Context(), m.BalanceID(id))
 	if totals.Hold != nil {
-		result["hold"] = totals.Hold
+		result["hold"], result["holds"] = totals.Hold, totals.Holds
+	}
+	maxDebt, limitErr := s.refundLimits.MaxDebt(r.Context(), id)
+	if maxDebt != nil {
+		result["max_debt"] = maxDebt
 	}
 	result["unbooked"], result["unbooked_currency"] = income-totals.Income, currency
-	return result, err
+	return result, cmp.Or(err, limitErr)
 }
 
 func (s *Service) postAdoption(r *http.Request) (any, error) {

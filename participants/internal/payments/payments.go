@@ -9,6 +9,7 @@
 //	listing   indexes the payments for lists
 //	messages  notifies merchants and subscribers
 //	adjust    posts chargebacks and other adjustments
+//	refundlimit bounds the debt that refunds may cause
 //	daily     reports the platform's books
 //	trail     stores the audit trail
 //	history   judges a payment by all of its statements; pure
@@ -20,6 +21,8 @@ package payments
 import (
 	"context"
 	"crypto/ed25519"
+	"errors"
+	"fmt"
 	"log/slog"
 	"sync/atomic"
 
@@ -34,6 +37,7 @@ import (
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/gateway"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/messages"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/problem"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/refundlimit"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/risk"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/settings"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/signing"
@@ -54,6 +58,8 @@ type Config struct {
 	Channels    map[string]channel.Channel
 	// Mappings has the layout of each channel's statements.
 	Mappings map[string]*channelfile.Mapping
+	// BankMapping describes the statements of the platform's bank account. It may be nil.
+	BankMapping *channelfile.Mapping
 	// SigningKey returns the key for notifications and for calls of the scoring hook. PublicHandler requires it.
 	SigningKey func() ed25519.PrivateKey
 	// NextSigningKey returns a second key that signs them during a rotation. The function and its result may be nil.
@@ -69,6 +75,20 @@ type Config struct {
 	CopyMayCall []string
 }
 
+// LoadBankMapping reads Config.BankMapping.
+func LoadBankMapping(path string, channels map[string]channel.Channel) (*channelfile.Mapping, error) {
+	switch m, err := channelfile.LoadMapping(path); {
+	case err != nil:
+		return nil, err
+	case m.Kind != channelfile.Bill || m.Source.URL == "":
+		return nil, errors.New("the mapping needs the kind bill and a source")
+	case channels[m.Channel] != nil:
+		return nil, fmt.Errorf("the mapping's channel %q is the name of a payment channel; choose another", m.Channel)
+	default:
+		return m, nil
+	}
+}
+
 // Service is one process of the payment service. It is safe for concurrent use.
 type Service struct {
 	Config
@@ -76,22 +96,23 @@ type Service struct {
 	Balances *balance.Service
 	Settings *settings.Source
 
-	participant *branch.Participant
-	store       *store.Store
-	gateway     *gateway.Service
-	risk        risk.Checker
-	books       *books.Keeper
-	messages    *messages.Sender
-	dayEnd      *dayend.Closer
-	adjustments *adjust.Service
-	reports     *daily.Reporter
-	audited     atomic.Bool
-	tasks       *tasks.Pool
-	metrics     *metrics
-	joining     atomic.Pointer[joining]
-	limits      rateLimits
-	joinTurn    chan struct{} // held while the joining is stored
-	pause       recheck.Pause // nil except in tests
+	participant  *branch.Participant
+	store        *store.Store
+	gateway      *gateway.Service
+	risk         risk.Checker
+	books        *books.Keeper
+	messages     *messages.Sender
+	dayEnd       *dayend.Closer
+	adjustments  *adjust.Service
+	refundLimits *refundlimit.Guard
+	reports      *daily.Reporter
+	audited      atomic.Bool
+	tasks        *tasks.Pool
+	metrics      *metrics
+	joining      atomic.Pointer[joining]
+	limits       rateLimits
+	joinTurn     chan struct{} // held while the joining is stored
+	pause        recheck.Pause // nil except in tests
 }
 
 // Open creates the tables and registers the branches. It opens the balances first, so that a database which they refuse stays
@@ -102,6 +123,7 @@ func Open(ctx context.Context, c Config, openBalances func(balance.Options) (*ba
 	options := balance.Options{
 		Format: format.AuditedShop, CheckEveryPosting: c.CheckEveryPosting, SenderOf: problem.OperatorOf,
 		Screen: s.screen, Limit: s.limitBalancePayment, CheckClose: s.checkClose, CheckName: refuseReservedName, CheckReserve: s.checkReserve,
+		LimitRefund: s.limitBalanceRefund,
 	}
 	if s.Balances, err = openBalances(options); err != nil {
 		return nil, err
@@ -143,10 +165,12 @@ func (s *Service) wire(ctx context.Context, index store.Index) (err error) {
 		Since: s.bookingSince, CheckStores: s.checkStores, Notify: s.messages.Deliver, Booked: s.metrics.noteBooked, Log: s.Log,
 	}
 	s.dayEnd = &dayend.Closer{
-		Store: s.store, Settings: s.Settings, Channels: s.Channels, Mappings: s.Mappings, Payments: s.gateway,
+		Store: s.store, Settings: s.Settings, Channels: s.Channels, Mappings: s.Mappings, Bank: s.BankMapping, Payments: s.gateway,
 		Settle: s.books.SettleAll, Started: s.joinedAt, CheckStores: s.checkStores,
 	}
 	if s.Balances != nil {
+		s.refundLimits = &refundlimit.Guard{Store: s.store, Owed: s.owedTo, Find: s.findRefund}
+		s.gateway.LimitRefund = s.refundLimits.Admit
 		s.books.Comparisons = s.dayEnd.Comparisons
 		s.adjustments = &adjust.Service{Store: s.store, Settings: s.Settings, Books: s.books, Payments: s.gateway, Balances: s.Balances, Cases: s.dayEnd, Merchant: s.storedMerchant}
 		s.reports = &daily.Reporter{

@@ -89,3 +89,20 @@ func TestFailedComparisonsStopNeitherAComparedPayoutNorTheCalendar(t *testing.T)
 	must(t, f.tick(0))
 	f.private("GET /day-end/cases?day=2026-11-22", "", 200, "uncompared")
 }
+
+func TestEachHoldStaysUntilItIsReleased(t *testing.T) {
+	const hold = "POST /merchants/shop/hold"
+	f := newBusinessDay(t, map[string][]string{"cheap": {"1"}})
+	f.want(pay, card("1", 500, ""), 200, "paid")
+	f.private(hold, `{"held":true,"reason":"open disputes"}`, 200, "")
+	f.private(hold, `{"held":true,"name":"court","reason":"court order"}`, 200, "")
+	f.private(hold, `{"held":false,"reason":"disputes resolved"}`, 409, "several_holds")
+	for range 2 {
+		f.private(hold, `{"held":false,"name":"open disputes","reason":"disputes resolved"}`, 200, `"held":true`)
+	}
+	must(t, f.tick(15*time.Hour))
+	f.private("GET /merchants/shop/settlements/"+today, "", 200, `"held":true`)
+	f.private("GET /merchants/shop/balances", "", 200, `"holds":[{"name":"court"`)
+	f.private("GET /audit?merchant=shop", "", 200, "court order")
+	f.private(hold, `{"held":false,"reason":"lifted"}`, 200, `"held":false`)
+}

@@ -9,6 +9,8 @@ import (
 type Adjustment struct {
 	// Account is Merchant, Buyers or Adjustments.
 	Account, Channel, Currency string
+	// Source, unless empty, is the account that the amount comes from instead: Bank or Payouts. Account may then be a channel's.
+	Source string
 	// Amount is negative for a debit. Fee is in the currency of Terms, and negative if it is returned.
 	Amount, Fee int64
 	// Terms convert the amount. Returned is what a payment's refunds and adjustments have returned so far, for the running total.
@@ -27,6 +29,7 @@ func (a Adjustment) Posting(day string) (Counters, Line, error) {
 	if a.Channel != "" {
 		source = "channel:" + a.Channel
 	}
+	source = cmp.Or(a.Source, source)
 	c := Counters{}
 	c.Post([]Leg{
 		{source, a.Currency, -a.Amount}, {Exchange, a.Currency, a.Amount},

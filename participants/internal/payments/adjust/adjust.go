@@ -87,11 +87,16 @@ func (s *Service) Post(r *http.Request) (any, error) {
 		made, err = s.commit(ctx, in, p)
 		return err
 	})
-	if err != nil || made.Payment == "" {
-		return made, err
+	switch {
+	case err != nil:
+		return nil, err
+	case in.movesBank():
+		err = s.Cases.ReviewBank(ctx)
+	case made.Payment != "":
+		err = s.Cases.Review(ctx, made.Payment)
 	}
-	if err := s.Cases.Review(ctx, made.Payment); err != nil {
-		return nil, problem.Unavailable("the adjustment is posted, but its payment's cases are not updated; repeat the request: %v", err)
+	if err != nil {
+		return nil, problem.Unavailable("the adjustment is posted, but the cases are not updated; repeat the request: %v", err)
 	}
 	return made, nil
 }
@@ -119,9 +124,12 @@ func (s *Service) commit(ctx context.Context, in request, p *plan) (*adjustment,
 	if charged := book.Balances(accounting.Fees)[p.Terms.Currency]; p.Fee < 0 && charged+p.Fee < 0 {
 		return nil, problem.Refused("adjustment_exceeds_payment", "fee", "%d of the merchant's booked fees can be returned, in minor units of %s", max(0, charged), p.Terms.Currency)
 	}
+	if err := admitBank(in, p, book); err != nil {
+		return nil, err
+	}
 	posting.Add(p.withheld, 1)
 	made := &adjustment{Action: p.record, Request: in, Legs: posting.Legs()}
-	if p.Account != accounting.Buyers {
+	if isInThisBook := p.Account != accounting.Buyers && in.Type != typeRemittance; isInThisBook {
 		name, before := p.Account+"."+p.Terms.Currency, book.Balances(p.Account)[p.Terms.Currency]
 		made.Old[name] = before
 		made.New[name] = before + posting.Balances()[p.Account][p.Terms.Currency]
@@ -129,6 +137,9 @@ func (s *Service) commit(ctx context.Context, in request, p *plan) (*adjustment,
 	m := messages.Message{
 		Buyer: made.Buyer, Number: in.Number, AtMS: made.At.UnixMilli(), Fee: p.Fee, Gross: line.Gross, SettlementCurrency: line.SettlementCurrency,
 		Event: messages.Event{ID: made.ID, Type: made.Type, Merchant: accounting.PlatformID, Payment: made.Payment, OrderNo: p.orderNo, Amount: p.Amount, Currency: p.Currency, Reason: made.Reason},
+	}
+	if in.movesBank() { // Receivers know only the other two types.
+		m.Type = "adjustment." + typeCorrection
 	}
 	if made.Merchant != "" {
 		merchant, err := s.Settings.Merchant(ctx, made.Merchant)

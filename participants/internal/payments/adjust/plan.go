@@ -12,6 +12,7 @@ import (
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/gateway"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/problem"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/settings"
+	"github.com/lockstep-tx/lockstep/region/reconcile/channelfile"
 	recon "github.com/lockstep-tx/lockstep/region/reconcile/dayend"
 )
 
@@ -29,10 +30,13 @@ func (s *Service) plan(ctx context.Context, in request, author accounting.Author
 		if found, err = s.planCase(ctx, p, &in); err != nil {
 			return nil, err
 		}
-	} else if in.Channel != "" && s.Payments.Channels[in.Channel] == nil {
+	}
+	if isFromCase := found != nil && found.Channel == in.Channel && !in.movesBank(); in.Channel != "" && !isFromCase && s.Payments.Channels[in.Channel] == nil {
 		return nil, problem.NotFound("channel", in.Channel)
 	}
 	switch {
+	case in.movesBank():
+		err = s.planBank(ctx, c, p, in)
 	case in.Payment != "":
 		err = s.planPayment(ctx, p, in, found)
 	case in.Type == typeChargeback:
@@ -75,6 +79,13 @@ func (s *Service) planCase(ctx context.Context, p *plan, in *request) (*recon.Fi
 	if err != nil {
 		return nil, err
 	}
+	p.changes = append(p.changes, change)
+	p.record.New["case"] = f.ID
+	if f.Kind == channelfile.Bill {
+		return f, planBankCase(p, in, f)
+	} else if in.movesBank() {
+		return nil, problem.Invalid("type", "the case is about a channel's statement, so it must be chargeback or correction")
+	}
 	day, err := time.Parse("20060102", f.Day)
 	if err != nil {
 		return nil, fmt.Errorf("the day of case %s: %w", f.ID, err)
@@ -98,8 +109,6 @@ func (s *Service) planCase(ctx context.Context, p *plan, in *request) (*recon.Fi
 	in.Channel = f.Channel
 	p.channelNo = f.Key
 	p.day = min(p.day, day.Format(time.DateOnly)) // It is settled with its day, if that is still open.
-	p.changes = append(p.changes, change)
-	p.record.New["case"] = f.ID
 	return f, nil
 }
 

@@ -42,14 +42,16 @@ func (in *request) normalize() error {
 	switch targets := slices.DeleteFunc([]string{in.Payment, in.Merchant, in.Buyer}, func(name string) bool { return name == "" }); {
 	case in.Number != strings.TrimSpace(in.Number):
 		return problem.Invalid("adjustment_no", "it must have no surrounding spaces")
-	case in.Type != typeChargeback && in.Type != typeCorrection:
-		return problem.Invalid("type", "it must be chargeback or correction")
+	case in.Type != typeChargeback && in.Type != typeCorrection && !in.movesBank():
+		return problem.Invalid("type", "it must be chargeback, correction, remittance, returned_payout, repayment or bank")
 	case in.Amount == 0 && in.Fee == 0:
 		return problem.Invalid("amount", "give a negative amount to debit, or a positive one to credit")
 	case in.Type == typeChargeback && in.Amount >= 0:
 		return problem.Invalid("amount", "a chargeback takes money back, so its amount is negative; return one that was won as a correction")
 	case len(targets) > 1:
 		return problem.Invalid("", "give only one of payment, merchant and buyer")
+	case in.movesBank():
+		return in.checkBank()
 	case len(targets) == 0 && in.Case == "" && in.Channel == "":
 		return problem.Invalid("", "give a payment, merchant, buyer, case or channel")
 	}

@@ -44,6 +44,8 @@ type Options struct {
 	// Screen returns the problem with which a new payment must be refused, or "". A repeat has the same id.
 	// It is called from data format 4 on.
 	Screen func(ctx context.Context, in payment.Request, id string, uses Uses) (refusal string, _ error)
+	// LimitRefund returns a problem if a payment may not get a new refund. It may be nil.
+	LimitRefund func(context.Context, *payment.Payment, payment.RefundRequest) error
 	// CheckClose returns a problem if money is on its way to a buyer from outside this service. It may be nil.
 	CheckClose func(ctx context.Context, buyer string) error
 	// CheckName returns a problem if no merchant may have a name. It is not applied to an open account. It may be nil.

@@ -15,12 +15,29 @@ func (s *Service) Refund(ctx context.Context, paymentID string, in payment.Refun
 		return nil, err
 	}
 	return withPayment(ctx, s, paymentID, func(ctx context.Context, p *pass, id string, order core.Snapshot) (*payment.Refund, error) {
+		if err := s.limitRefund(ctx, order, in); err != nil {
+			return nil, err
+		}
 		made, err := run[*payment.Refund](ctx, p, core.Refund{Account: id, RefundRequest: in, Key: idempotencyKey})
 		if errors.Is(err, core.ErrNotPaid) {
 			return nil, s.unpaid(ctx, id, order, err)
 		}
 		return made, err
 	})
+}
+
+// limitRefund passes a repeat, and a request that the order refuses anyway.
+func (s *Service) limitRefund(ctx context.Context, order core.Snapshot, in payment.RefundRequest) error {
+	p := order.Payment()
+	if s.options.LimitRefund == nil || p.State == payment.Refused || in.Amount > p.Amount {
+		return nil
+	}
+	for _, o := range order.Outcomes() {
+		if o.Refund != nil && o.AsRefund().RefundNo == in.RefundNo {
+			return nil
+		}
+	}
+	return s.options.LimitRefund(ctx, p, in)
 }
 
 // Refunds implements payment.Backend.

@@ -110,11 +110,12 @@ type Totals struct {
 	// Income is the booked balance payments less their refunds.
 	Income int64
 	// Hold is nil unless payouts are held.
-	Hold *accounting.Author
+	Hold  *accounting.Author
+	Holds []Hold
 }
 
 // Totals is empty for a merchant without a book.
 func (s *Keeper) Totals(ctx context.Context, merchant string) (Totals, error) {
 	head, a, err := store.Load[book](ctx, s.Store, store.BookAccount(merchant))
-	return Totals{head.LastCycle, accounting.Counters(a.Counters).Balances(), a.Counters[counterIncome], head.Hold}, err
+	return Totals{head.LastCycle, accounting.Counters(a.Counters).Balances(), a.Counters[counterIncome], head.Hold, head.holds()}, err
 }

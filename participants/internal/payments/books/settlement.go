@@ -26,6 +26,8 @@ type book struct {
 	LastCycle string `json:"last_cycle"`
 	// Hold is set while payouts are held. It requires the balances' data format 6.
 	Hold *accounting.Author `json:"hold,omitempty"`
+	// Holds has all of them, and Hold is the first.
+	Holds []Hold `json:"holds,omitempty"`
 }
 
 // Settlement is a merchant's result of one cycle. A cycle is named by its last business day.

@@ -56,6 +56,9 @@ type Report struct {
 	Faults []string  `json:"faults"`
 	Notes  []string  `json:"notes"`
 	Buyers []Holding `json:"buyers_now"`
+	// Receivables and Debtors are those at the end of the day.
+	Receivables []Receivable `json:"receivables"`
+	Debtors     []Debtor     `json:"debtors"`
 	// Actions are the day's part of the audit trail, oldest first.
 	Actions []*accounting.Action `json:"actions"`
 }
@@ -96,7 +99,7 @@ func (s *Reporter) catchUp(ctx context.Context) error {
 
 func (s *Reporter) report(ctx context.Context, c *settings.Settings, day span) (*Report, error) {
 	lag := s.catchUp(ctx)
-	read := func(ctx context.Context) (*Report, error) { return s.read(ctx, day) }
+	read := func(ctx context.Context) (*Report, error) { return s.read(ctx, c, day) }
 	r, unconfirmed, err := recheck.Read(ctx, s.Pause, read, func(r *Report) []string { return r.Faults })
 	if err != nil {
 		return nil, err
@@ -130,8 +133,9 @@ func (r *Report) noteIf(condition bool, format string, args ...any) {
 }
 
 // read sums all postings, and compares them with the books' counters and the buyers' accounts.
-func (s *Reporter) read(ctx context.Context, day span) (*Report, error) {
+func (s *Reporter) read(ctx context.Context, c *settings.Settings, day span) (*Report, error) {
 	all, posted, counted, refunding := sheets{}, accounting.Counters{}, accounting.Counters{}, map[string]int64{}
+	owing := newPositions(c)
 	var precedesOpening bool
 	err := s.Store.Scan(ctx, "kind IN (?, ?, ?, ?)", []any{store.KindPayment, store.KindBatch, store.KindSettlement, store.KindBook}, func(id string, a store.Account) error {
 		if kind, _, _ := store.Split(id); kind == store.KindBook {
@@ -141,6 +145,9 @@ func (s *Reporter) read(ctx context.Context, day span) (*Report, error) {
 		entries, err := entriesOf(id, a, refunding)
 		for _, e := range entries {
 			all.add(day, e)
+			if e.ReportedMS() < day.beforeMS {
+				owing.add(e)
+			}
 			posted.Post(e.Legs)
 			precedesOpening = precedesOpening || e.Type == books.TypeOpening && e.ReportedMS() >= day.beforeMS
 		}
@@ -149,7 +156,7 @@ func (s *Reporter) read(ctx context.Context, day span) (*Report, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read the postings: %w", err)
 	}
-	r := &Report{Currencies: []*Sheet{}, Faults: []string{}, Notes: []string{}, Buyers: []Holding{}}
+	r := &Report{Currencies: []*Sheet{}, Faults: []string{}, Notes: []string{}, Buyers: []Holding{}, Receivables: owing.receivables(), Debtors: owing.debtors()}
 	r.noteIf(precedesOpening, "an opening balance was posted after this day, so the buyers' total may lack earlier deposits")
 	for _, currency := range slices.Sorted(maps.Keys(all)) {
 		r.Currencies = append(r.Currencies, all[currency])
@@ -197,7 +204,11 @@ func entriesOf(id string, a store.Account, refunding map[string]int64) ([]accoun
 		return nil, nil
 	case kind == store.KindBatch:
 		b, err := store.Decode[books.Batch](a)
-		return b.Entries(a.CreatedMS), err
+		entries := b.Entries(a.CreatedMS)
+		for i := range entries {
+			entries[i].Type = typeOf(entries[i])
+		}
+		return entries, err
 	case kind == store.KindSettlement:
 		st, err := store.Decode[books.Settlement](a)
 		return []accounting.Entry{{ID: st.ID, Type: books.TypeSettled, Merchant: st.Merchant, Number: st.Cycle, PostedMS: st.Created.UnixMilli(), Legs: st.Legs}}, err

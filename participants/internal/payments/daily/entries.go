@@ -102,12 +102,12 @@ func (s *Reporter) GetEntries(r *http.Request) (any, error) {
 	return nil, problem.Invalid("format", "it must be json or csv")
 }
 
-var entryTypes = []string{
-	"payment.paid", "payment.booked", "payment.reversed", "refund.refunded", "refund.booked", "refund.reversed",
-	"top_up.paid", "top_up.booked", "top_up.reversed", "top_up.refund.refunded", "top_up.refund.booked", "top_up.refund.reversed",
-	"balance.opening", "balance.deposit", "balance.withdrawal", "balance.correction",
-	"adjustment.chargeback", "adjustment.correction", books.TypeSettled, books.TypeOpening,
-}
+var entryTypes = func() (kinds []string) {
+	for _, l := range labels {
+		kinds = append(kinds, l.kind)
+	}
+	return kinds
+}()
 
 // clockSlack is how much earlier than its posting a document may seem to be written.
 const clockSlack = 24 * time.Hour

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/lockstep-tx/lockstep/participants/internal/jsonapi"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/books"
@@ -22,7 +23,8 @@ import (
 var pageText string
 
 var page = template.Must(template.New("report").Funcs(template.FuncMap{
-	"money": channelfile.Money, "json": briefly,
+	"money":   func(n int64, currency string) string { return withSeparators(channelfile.Money(n, currency)) },
+	"grouped": withSeparators, "json": briefly,
 }).Parse(pageText))
 
 // briefly cuts off a long value, such as a key. The JSON report has all of it.
@@ -77,6 +79,13 @@ func (r *Report) records() [][]string {
 		for _, text := range texts {
 			all = append(all, slices.Concat([]string{r.Day, "", kind, "", ""}, make([]string, len(amountColumns)), []string{text}))
 		}
+	}
+	for _, owed := range r.Receivables {
+		since := strings.TrimSuffix(" since "+owed.Since, " since ")
+		remark("receivable", []string{"channel " + owed.Channel + " owes " + channelfile.Money(owed.Amount, owed.Currency) + since})
+	}
+	for _, debtor := range r.Debtors {
+		remark("debtor", []string{"merchant " + debtor.Merchant + " owes " + channelfile.Money(debtor.Debt, debtor.Currency)})
 	}
 	remark("fault", r.Faults)
 	remark("note", r.Notes)

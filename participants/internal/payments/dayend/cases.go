@@ -18,6 +18,7 @@ import (
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/settings"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/store"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/trail"
+	"github.com/lockstep-tx/lockstep/region/reconcile/channelfile"
 	recon "github.com/lockstep-tx/lockstep/region/reconcile/dayend"
 )
 
@@ -234,8 +235,11 @@ func (s *Closer) PrepareAdjustment(ctx context.Context, id, number string, autho
 const adjustedPrefix = "adjusted: "
 
 // checkNotMoved refuses a case that has appeared after an equal line was adjusted. A reissued statement may only have moved that line.
-// A payment's history counts its lines, so its cases need no such check.
+// A payment's history and the bank's comparison count their lines, so their cases need no such check.
 func (s *Closer) checkNotMoved(ctx context.Context, c *dayCase) error {
+	if c.Kind == channelfile.Bill {
+		return nil
+	}
 	switch p, err := s.Payments.OwnPayment(ctx, "", gateway.PaymentOf(&c.Finding)); {
 	case problem.IsNotFound(err):
 	case err != nil || p.Judges(&c.Finding):

@@ -32,6 +32,8 @@ type Closer struct {
 	Channels map[string]channel.Channel
 	// Mappings has the layout of each channel's statements.
 	Mappings map[string]*channelfile.Mapping
+	// Bank describes the bank's statements. It may be nil.
+	Bank     *channelfile.Mapping
 	Payments Payments
 	// Settle settles every merchant. The answer's body is a books.Settlements.
 	Settle func(context.Context, books.SettlementRequest) (jsonapi.WithStatus, error)
@@ -68,6 +70,8 @@ type dayReport struct {
 	Day      string                `json:"day"`
 	Channels map[string]reconciled `json:"channels"`
 	Settled  bool                  `json:"settled"`
+	// Bank is the latest comparison with the bank's recent statements.
+	Bank *reconciled `json:"bank,omitempty"`
 	// Early means that the day had not ended. It is then reconciled again when it has.
 	Early bool   `json:"early,omitempty"`
 	Error string `json:"error,omitempty"`
@@ -143,6 +147,9 @@ func (s *Closer) endDay(ctx context.Context, c *settings.Settings, day time.Time
 	report.Early = report.Day >= c.Day(s.Store.Now())
 	maps.Copy(report.Channels, done)
 	failure := s.reconcileAll(ctx, c, day, &report)
+	if !report.Early {
+		report.Bank = s.compareBank(ctx, c, day)
+	}
 	stored, err := s.storeReport(ctx, report, failure) // The settlement reads it.
 	if err != nil || request == nil || failure != nil && request.Waiver == "" {
 		return stored, errors.Join(failure, err)

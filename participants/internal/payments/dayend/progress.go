@@ -61,11 +61,25 @@ func (s *Closer) Unreconciled(ctx context.Context, c *settings.Settings, day str
 	if len(uncompared) > 0 {
 		notes = append(notes, "no statement of this day was compared for "+strings.Join(uncompared, ", "))
 	}
+	if s.Bank != nil {
+		if notes, err = s.noteBank(ctx, notes, day); err != nil {
+			return nil, err
+		}
+	}
 	if report.Warning != "" {
 		notes = append(notes, "day end has "+report.Warning)
 	}
 	if len(open) > 0 {
-		notes = append(notes, fmt.Sprintf("open differences with the channels' statements: %d; see GET /day-end/cases?day=%s", len(open), day))
+		notes = append(notes, fmt.Sprintf("open differences with the statements: %d; see GET /day-end/cases?day=%s", len(open), day))
 	}
 	return notes, nil
+}
+
+func (s *Closer) noteBank(ctx context.Context, notes []string, day string) ([]string, error) {
+	date, dayErr := time.Parse(time.DateOnly, day)
+	stored, _, err := s.Store.Local(ctx, bankDayAccount(day))
+	if stored.Version == 0 && s.Bank.HasFile(date) {
+		notes = append(notes, "the bank's statement of this day was not compared; see GET /day-end/days/"+day)
+	}
+	return notes, cmp.Or(dayErr, err)
 }

@@ -157,7 +157,7 @@ func (p *Payment) post(a adjustment, channelName string, sign int64, now moment)
 // PaymentOf returns the id of the payment that a finding is about, or "".
 func PaymentOf(f *dayend.Finding) string {
 	order, _, _ := strings.Cut(f.Key, "/")
-	if match := orderIDPattern.FindStringSubmatch(order); match != nil {
+	if match := orderIDPattern.FindStringSubmatch(order); match != nil && f.Kind != channelfile.Bill {
 		return match[1]
 	}
 	return ""

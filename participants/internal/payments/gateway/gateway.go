@@ -18,6 +18,7 @@ import (
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/accounting"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/core"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/messages"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/refundlimit"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/risk"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/routing"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/settings"
@@ -28,14 +29,16 @@ import (
 
 // Service is safe for concurrent use.
 type Service struct {
-	Store    *store.Store
-	Settings *settings.Source
-	Channels map[string]channel.Channel
-	Balances Balances
-	Risk     risk.Checker
-	Notifier *messages.Sender
-	Tasks    *tasks.Pool
-	Log      *slog.Logger
+	// LimitRefund returns a problem if a merchant may not make a new refund. It may be nil.
+	LimitRefund func(ctx context.Context, merchant string, r refundlimit.Refund) error
+	Store       *store.Store
+	Settings    *settings.Source
+	Channels    map[string]channel.Channel
+	Balances    Balances
+	Risk        risk.Checker
+	Notifier    *messages.Sender
+	Tasks       *tasks.Pool
+	Log         *slog.Logger
 	// Keyset encrypts card tokens. It may be nil.
 	Keyset *encryption.Keyring
 

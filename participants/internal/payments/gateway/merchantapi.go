@@ -10,6 +10,7 @@ import (
 	"github.com/lockstep-tx/lockstep/participants/internal/jsonapi"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/accounting"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/problem"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/refundlimit"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/settings"
 )
 
@@ -198,7 +199,16 @@ func (s *Service) requestRefund(ctx context.Context, p *Payment, in RefundReques
 			return err
 		}
 	}
-	return p.requestRefund(in, s.Store.Clock())
+	isNew := p.refundNumbered(in.RefundNo) == nil
+	if err := p.requestRefund(in, s.Store.Clock()); err != nil || !isNew || s.LimitRefund == nil || p.Request.TopUp != "" {
+		return err
+	}
+	legs, _, err := p.sale().Refunded("", p.returned(), in.Amount)
+	if err != nil {
+		return err
+	}
+	debit := accounting.LineOf(legs, p.Terms.Currency, true, 1).Refunded
+	return s.LimitRefund(ctx, p.Merchant, refundlimit.Refund{Payment: p.ID, Number: in.RefundNo, Amount: debit, Currency: p.Terms.Currency})
 }
 
 // RefundStatus is the HTTP status for each state of a refund.

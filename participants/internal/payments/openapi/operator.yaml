@@ -344,6 +344,21 @@ paths:
           content:
             application/json: {schema: {$ref: "#/components/schemas/Hold"}}
         default: {$ref: "#/components/responses/Failure"}
+  /merchants/{id}/refund-limit:
+    post:
+      operationId: limitRefunds
+      summary: Set or remove the most that a merchant's refunds may put it in debt
+      parameters:
+        - $ref: "#/components/parameters/MerchantID"
+      requestBody:
+        required: true
+        content: {application/json: {schema: {$ref: "#/components/schemas/RefundLimitRequest"}}}
+      responses:
+        "200":
+          description: The limit, if there is one.
+          content:
+            application/json: {schema: {$ref: "#/components/schemas/RefundLimit"}}
+        default: {$ref: "#/components/responses/Failure"}
   /adjustments:
     post:
       operationId: adjust
@@ -545,6 +560,8 @@ components:
         unbooked: {$ref: "#/components/schemas/Amount"}
         unbooked_currency: {$ref: "#/components/schemas/Currency"}
         hold: {$ref: "#/components/schemas/Author"}
+        holds: {type: array, items: {$ref: "#/components/schemas/NamedHold"}}
+        max_debt: {$ref: "#/components/schemas/Amount"}
     SettlementRequest:
       type: object
       required: [cycle]
@@ -765,6 +782,7 @@ components:
         day: {$ref: "#/components/schemas/Day"}
         channels: {type: object, additionalProperties: {$ref: "#/components/schemas/ChannelReport"}}
         settled: {type: boolean}
+        bank: {$ref: "#/components/schemas/ChannelReport"}
         early: {type: boolean, description: The day had not ended. It is reconciled again when it has.}
         error: {type: string}
         books_in_doubt: {type: array, description: The merchants that were not settled., items: {type: string}}
@@ -862,13 +880,51 @@ components:
       required: [held, reason]
       properties:
         held: {type: boolean}
+        name: {type: string, maxLength: 200, description: It defaults to the reason. A release needs it if there are several holds.}
         reason: {$ref: "#/components/schemas/Reason"}
     Hold:
       type: object
       required: [held, last_cycle]
       properties:
         held: {type: boolean}
+        holds: {type: array, items: {$ref: "#/components/schemas/NamedHold"}}
         last_cycle: {type: string}
+    NamedHold:
+      type: object
+      required: [name, by, at]
+      properties:
+        name: {type: string}
+        by: {type: string}
+        reason: {type: string}
+        at: {$ref: "#/components/schemas/Time"}
+    RefundLimitRequest:
+      type: object
+      description: It has either max_debt or remove.
+      required: [reason]
+      properties:
+        max_debt: {$ref: "#/components/schemas/Amount"}
+        remove: {type: boolean}
+        reason: {$ref: "#/components/schemas/Reason"}
+    RefundLimit:
+      type: object
+      properties:
+        max_debt: {$ref: "#/components/schemas/Amount"}
+    Receivable:
+      type: object
+      description: What a channel has collected and not remitted. since is the day of the oldest payment in it.
+      required: [channel, currency, amount]
+      properties:
+        channel: {type: string}
+        currency: {$ref: "#/components/schemas/Currency"}
+        amount: {$ref: "#/components/schemas/Amount"}
+        since: {$ref: "#/components/schemas/Day"}
+    Debtor:
+      type: object
+      required: [merchant, currency, debt]
+      properties:
+        merchant: {type: string}
+        currency: {$ref: "#/components/schemas/Currency"}
+        debt: {$ref: "#/components/schemas/Amount"}
     AuditAction:
       type: object
       description: old and new have the changed values by name.
@@ -899,7 +955,7 @@ components:
       required: [adjustment_no, reason]
       properties:
         adjustment_no: {type: string, minLength: 1, maxLength: 64}
-        type: {type: string, description: chargeback or correction., default: correction}
+        type: {type: string, description: "chargeback or correction, or a movement of the bank: remittance, returned_payout, repayment or bank.", default: correction}
         payment: {type: string}
         merchant: {type: string}
         buyer: {type: string}
@@ -970,6 +1026,8 @@ components:
         unconfirmed: {type: array, items: {type: string}}
         faults: {type: array, items: {type: string}}
         notes: {type: array, items: {type: string}}
+        receivables: {type: array, items: {$ref: "#/components/schemas/Receivable"}}
+        debtors: {type: array, items: {$ref: "#/components/schemas/Debtor"}}
         buyers_now: {type: array, items: {$ref: "#/components/schemas/Holding"}}
         actions: {type: array, items: {$ref: "#/components/schemas/AuditAction"}}
     ReportEntry:

@@ -52,6 +52,7 @@ var routes = map[string]anyOf{
 	"POST /payments/{id}/refunds":         {Money},
 	"POST /payments/{id}/resolve":         {Money},
 	"POST /merchants/{id}/hold":           {Money},
+	"POST /merchants/{id}/refund-limit":   {Money},
 	"POST /merchants/{id}/earlier-income": {Money},
 	"POST /settlements":                   {Money},
 	"POST /day-end":                       {Money},

@@ -32,6 +32,9 @@ const (
 	KindPast  = "past"
 	// KindAdjustment exists from the balances' data format 6 on.
 	KindAdjustment = "adjustment"
+	// KindRefundLimit is a merchant's refund limit, and KindBank a statement of the bank or a part of one. Older releases ignore both.
+	KindRefundLimit = "refund-limit"
+	KindBank        = "bank-statement"
 )
 
 // SettingsAccount has the settings of the whole deployment.
