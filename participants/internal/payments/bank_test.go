@@ -98,10 +98,10 @@ func TestARefundLimitBoundsTheDebtThatARepaymentEnds(t *testing.T) {
 	d.endDay(0, 200, "")
 	d.private("POST /merchants/shop/refund-limit", `{"reason":"r"}`, 400, "max_debt")
 	d.private("POST /merchants/shop/refund-limit", `{"max_debt":500,"reason":"closing down"}`, 200, `"max_debt":500`)
-	owed, err := d.owedTo(t.Context(), "shop", "CNY")
+	owed, err := d.owedTo(t.Context(), "shop")
 	must(t, err)
 	d.losing(map[string]loss{"cheap refund": responseLost})
-	d.want(on("1", "refunds"), fmt.Sprintf(`{"refund_no":"open","amount":%d}`, owed+450), 202, "processing")
+	d.want(on("1", "refunds"), fmt.Sprintf(`{"refund_no":"open","amount":%d}`, owed["CNY"]+450), 202, "processing")
 	d.want(on("2", "refunds"), `{"refund_no":"r","amount":51}`, 422, "cover 50 more")
 	d.private(refundBalance("3"), `{"refund_no":"r","amount":51}`, 422, "refund_limit")
 	for range 2 {
@@ -117,4 +117,36 @@ func TestARefundLimitBoundsTheDebtThatARepaymentEnds(t *testing.T) {
 	equal(t, "more than the debt", d.adjust(jsonBody{"type": "repayment", "merchant": "shop", "amount": 10000}), 422)
 	equal(t, "a repayment", d.adjust(jsonBody{"type": "repayment", "merchant": "shop", "amount": 300}), 200)
 	equal(t, "the debt", d.reportOf(1).Debtors, []daily.Debtor{{Merchant: "shop", Currency: "CNY", Debt: debtors[0].Debt - 300}})
+}
+
+func TestAPostingEndsTheCaseThatItNames(t *testing.T) {
+	d := withSales(t)
+	publish := d.withBank()
+	publish(0, ",-7")
+	d.endDay(0, 200, "")
+	d.clockMS.Store(firstMorning.AddDate(0, 0, 20).UnixMilli())
+	equal(t, "the bank's fee", d.adjust(jsonBody{"type": "bank", "case": d.bankCases("short -7")["short -7"], "amount": -7}), 200)
+	d.bankCases()
+}
+
+func TestAPayoutComesBackOnce(t *testing.T) {
+	d := withSales(t, "1")
+	d.endDay(0, 200, "")
+	d.today = 1
+	d.list(&troubledSale{id: d.want(pay, card("2", 3000, ""), 200, "paid").ID}, "SALE", 0, 3000)
+	d.endDay(1, 200, "")
+	for _, step := range [][2]int{{1990, 422}, {990, 200}, {990, 422}, {-990, 200}, {990, 200}} {
+		equal(t, fmt.Sprint("the return of ", step[0]), d.adjust(jsonBody{"type": "returned_payout", "merchant": "shop", "amount": step[0]}), step[1])
+	}
+}
+
+func TestAPayoutLeavesWhatLaterRefundsNeedUnderALimit(t *testing.T) {
+	d := withSales(t, "1", "2")
+	d.private("POST /merchants/shop/refund-limit", `{"max_debt":100,"reason":"r"}`, 200, "")
+	d.clockMS.Store(firstMorning.AddDate(0, 0, 1).UnixMilli())
+	d.want(on("1", "refunds"), `{"refund_no":"ended","amount":500}`, 200, "refunded")
+	d.losing(map[string]loss{"cheap refund": responseLost})
+	d.want(on("2", "refunds"), `{"refund_no":"open","amount":300}`, 202, "processing")
+	d.endDay(0, 200, "")
+	equal(t, "the payouts", d.paidOut(), 1980-500-300+100)
 }

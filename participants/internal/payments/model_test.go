@@ -101,7 +101,7 @@ type model struct {
 }
 
 const modelLayout = `{channel: any, source: {url: /}, kind: business, format: csv, amount: minor, time: unix, zone: Asia/Shanghai, day_cut: "00:00",
-  trailer: {begins: "T,", fields: {count: {column: 2}, sum: {column: 3}}}, states: {SALE: paid, REFUND: refund},
+  trailer: {begins: "T,", fields: {count: {column: 2}, sum: {column: 3}}}, states: {SALE: paid, REFUND: refund, FAILED: failed},
   fields: {state: {column: 1}, payment: {column: 2}, refund: {column: 3}, amount: {column: 4}, currency: {column: 5}, time: {column: 6}},
   name: '^(?P<day>\d{8})\.csv$', signature: {type: none}}`
 

@@ -37,8 +37,8 @@ type ledgerPayment struct {
 	withoutCase []int64
 }
 
-// differing returns the compared lines that differ, and that nothing has been posted for.
-func (p *ledgerPayment) differing() (lines []*statementLine) {
+// differing returns the compared lines that differ, and that nothing has been posted for. takenBack is what was debited for no line.
+func (p *ledgerPayment) differing() (lines []*statementLine, takenBack int64) {
 	for _, line := range p.lines {
 		if line.hasCase && (line.ending == "" || line.ending == "close") {
 			lines = append(lines, line)
@@ -47,14 +47,17 @@ func (p *ledgerPayment) differing() (lines []*statementLine) {
 	for _, amount := range p.withoutCase {
 		if i := slices.IndexFunc(lines, func(line *statementLine) bool { return line.listed-line.recorded == amount }); i >= 0 {
 			lines = slices.Delete(lines, i, i+1)
+		} else {
+			takenBack -= amount
 		}
 	}
-	return lines
+	return lines, takenBack
 }
 
 // unconfirmed returns what the open cases would take back: a sale that is not listed, and the rest.
 func (p *ledgerPayment) unconfirmed() (unlisted, disputed int64) {
-	for _, line := range p.differing() {
+	lines, _ := p.differing()
+	for _, line := range lines {
 		switch missing := max(0, line.recorded-line.listed); {
 		case line.ending != "":
 		case line.refund == 0 && line.listed == 0:
@@ -81,10 +84,7 @@ func (p *ledgerPayment) withheld() int64 {
 }
 
 func (p *ledgerPayment) mostCredit() int64 {
-	var takenBack int64
-	for _, amount := range p.withoutCase {
-		takenBack -= amount
-	}
+	_, takenBack := p.differing()
 	return max(0, p.amount-p.kept-p.refunded, takenBack)
 }
 
@@ -130,7 +130,10 @@ type statementLine struct {
 	ending string
 }
 
-func (line *statementLine) differs() bool { return slices.Contains(line.payment.differing(), line) }
+func (line *statementLine) differs() bool {
+	lines, _ := line.payment.differing()
+	return slices.Contains(lines, line)
+}
 
 func (l *ledger) addLine(p *ledgerPayment, refund int, amount int64, hasMoved bool) *statementLine {
 	line := &statementLine{payment: p, refund: refund, day: l.today(), unix: l.now.Unix(), amount: amount}

@@ -44,6 +44,7 @@ type troubledDays struct {
 	sales  []*troubledSale
 	lines  []*billLine
 	number int
+	bank   *troubledBank
 }
 
 var firstMorning = time.Date(2026, 11, 20, 2, 0, 0, 0, time.UTC)
@@ -56,17 +57,23 @@ func playTroubledDays(t *testing.T, seed uint64) {
 	d.useModelLayout()
 	d.bill = d.statement
 	d.configure(`,"require_reconciliation":true`)
-	for ; d.today < modelDays+2; d.clockMS.Store(firstMorning.AddDate(0, 0, d.today).UnixMilli()) {
+	d.bank = &troubledBank{troubledDays: d, publish: d.withBank(), lines: map[int][]string{}}
+	for ; d.today < modelDays+2; d.nextDay() {
 		if d.today > 0 {
 			d.endYesterday()
 		}
 		if d.today < modelDays {
 			d.sell()
+			d.bank.receive()
 		}
-		d.today++
 	}
 	d.requireTruthOrCase()
 	d.correctEverything()
+}
+
+func (d *troubledDays) nextDay() {
+	d.today++
+	d.clockMS.Store(firstMorning.AddDate(0, 0, d.today).UnixMilli())
 }
 
 func (d *troubledDays) statement(name, day string) (channel.File, error) {
@@ -142,6 +149,7 @@ func (d *troubledDays) adjust(body jsonBody) int {
 // endYesterday lets the operator work on the first version of the statement, and again on the second.
 func (d *troubledDays) endYesterday() {
 	body := fmt.Sprintf(`{"day":%q}`, dayNumbered(d.today-1))
+	d.bank.publishYesterday(false)
 	d.sendPrivate("POST /day-end", body)
 	if d.today == 1 && d.paidOut() > 0 {
 		d.t.Errorf("unreadable: a statement with such a line has released %d", d.paidOut())
@@ -152,7 +160,10 @@ func (d *troubledDays) endYesterday() {
 			line.versions, line.unreadable = nil, false
 		}
 	}
+	d.bank.publishYesterday(true)
 	d.private("POST /day-end", body, 200, `"settled":true`)
+	d.bank.sendPayout(d.today < modelDays)
+	d.bank.workOnCases(false)
 	d.tryRefunds()
 	if d.random.IntN(2) == 0 {
 		d.workOnCases()
@@ -160,9 +171,9 @@ func (d *troubledDays) endYesterday() {
 }
 
 type listedCase struct {
-	ID, Class, Key string
-	Correction     int64
-	Theirs         *struct {
+	ID, Channel, Class, Key, Text string
+	Correction                    int64
+	Theirs                        *struct {
 		Amount   int64
 		Outgoing bool
 	}
@@ -244,6 +255,7 @@ func (d *troubledDays) requireTruthOrCase() {
 
 // correctEverything posts each case's correction. The merchant must then have got what was collected, less the fees.
 func (d *troubledDays) correctEverything() {
+	d.bank.workOnCases(true)
 	for _, c := range d.cases() {
 		equal(d.t, "the status of the correction of "+c.Class, d.adjust(jsonBody{"case": c.ID, "amount": c.Correction}), http.StatusOK)
 	}
@@ -255,6 +267,7 @@ func (d *troubledDays) correctEverything() {
 	for _, line := range d.lines {
 		collected += line.amount
 	}
+	d.bank.requireBalance(collected)
 	answer := d.private("POST /settlements", fmt.Sprintf(`{"cycle":%q,"early":true}`, dayNumbered(d.today)), 200, "")
 	equal(d.t, "something is still withheld", strings.Contains(answer, "withheld"), false)
 	totals, err := d.books.Totals(d.t.Context(), "shop")

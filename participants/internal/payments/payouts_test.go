@@ -100,6 +100,11 @@ func TestEachHoldStaysUntilItIsReleased(t *testing.T) {
 	for range 2 {
 		f.private(hold, `{"held":false,"name":"open disputes","reason":"disputes resolved"}`, 200, `"held":true`)
 	}
+	_, err := store.Update(t.Context(), f.store, store.BookAccount("shop"), func(b *map[string]any) error { // As an older release rewrites it.
+		*b = map[string]any{"last_cycle": (*b)["last_cycle"]}
+		return nil
+	})
+	must(t, err)
 	must(t, f.tick(15*time.Hour))
 	f.private("GET /merchants/shop/settlements/"+today, "", 200, `"held":true`)
 	f.private("GET /merchants/shop/balances", "", 200, `"holds":[{"name":"court"`)

@@ -2,11 +2,13 @@ package payments
 
 import (
 	"context"
+	"maps"
 
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/accounting"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/gateway"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/refundlimit"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/settings"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/store"
 	api "github.com/lockstep-tx/lockstep/participants/payment"
 )
 
@@ -18,20 +20,22 @@ func (s *Service) limitBalanceRefund(ctx context.Context, p *api.Payment, in api
 }
 
 // owedTo counts an unbooked balance payment without its fee, which is known only when it is booked.
-func (s *Service) owedTo(ctx context.Context, merchant, currency string) (int64, error) {
+func (s *Service) owedTo(ctx context.Context, merchant string) (map[string]int64, error) {
 	name, err := s.ownName(ctx, merchant)
 	if err != nil {
-		return 0, err
+		return nil, err
 	}
 	totals, err := s.books.Totals(ctx, merchant)
 	if err != nil {
-		return 0, err
+		return nil, err
 	}
-	owed := totals.Balances[accounting.Merchant][currency]
-	incomeCurrency, income, err := s.Balances.Income(ctx, name)
-	if incomeCurrency == currency {
-		owed += income - totals.Income
+	if totals.IsChanging {
+		return nil, store.ErrConflict
 	}
+	owed := map[string]int64{}
+	maps.Copy(owed, totals.Balances[accounting.Merchant])
+	currency, income, err := s.Balances.Income(ctx, name)
+	owed[currency] += income - totals.Income
 	return owed, err
 }
 

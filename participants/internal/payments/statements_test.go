@@ -159,3 +159,41 @@ func TestTheDaysOfAnOlderReleaseAreJudgedByTheirCases(t *testing.T) {
 	d.openCases("dispute disputed", "duplicate twice", "revised adjusted")
 	equal(t, "disputed", d.want("GET /v1/payments/"+gateway.PaymentID("shop", "disputed"), "", 200, "").Disputed, 300)
 }
+
+func TestAnOlderReleasesChargebackWithoutACaseHidesNoLaterOne(t *testing.T) {
+	d := withSales(t, "1")
+	d.list(d.sales[0], "CHARGEBACK", 0, -300)
+	d.list(d.sales[0], "CHARGEBACK", 1, -300)
+	d.endDay(0, 200, "")
+	d.private(d.openCases("dispute 1")["dispute 1"], `{"action":"close","reason":"it is posted by hand"}`, 200, "")
+	d.private(postAdjustment, chargeback("a", "1", -300), 200, "")
+	d.forgetHistories()
+	d.endDay(1, 200, "")
+	d.openCases("dispute 1")
+}
+
+func TestALateLineQuestionsAnAdjustmentThatNamedNoCase(t *testing.T) {
+	d := withSales(t, "1")
+	d.lines[0].day = 1
+	d.endDay(0, 200, "")
+	equal(t, "the adjustment", d.adjust(jsonBody{"payment": d.sales[0].id, "amount": -1000}), 200)
+	d.openCases()
+	d.endDay(1, 200, "")
+	d.openCases("revised 1")
+}
+
+func TestASaleThatItsStatementTakesBackIsNeitherPaidOutNorRefunded(t *testing.T) {
+	d := withSales(t, "1")
+	d.bill = func(name, day string) (channel.File, error) {
+		file, err := d.statement(name, day)
+		sale, _, _ := strings.Cut(string(file.Data), "\n")
+		file.Data = fmt.Appendf(nil, "%s\nFAILED,%sp1,,1000,CNY,%d\nT,2,2000\n", sale, d.sales[0].id, firstMorning.Unix()+60)
+		return file, err
+	}
+	d.endDay(0, 200, "")
+	equal(t, "the payouts", d.paidOut(), 0)
+	d.want(on("1", "refunds"), `{"refund_no":"r","amount":1}`, 422, "disputed")
+	d.private(postAdjustment, ofCase("a", d.openCases("taken-back 1")["taken-back 1"], `"amount":-1000`), 200, "")
+	d.endDay(0, 200, "")
+	d.openCases()
+}

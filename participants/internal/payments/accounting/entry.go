@@ -34,8 +34,9 @@ type Entry struct {
 	Rate, ChannelNo, ChannelReference string
 	// FeeVersion is the version of the merchant's settings that gave the fee, or 0.
 	FeeVersion int64
-	// Author is empty unless it is a manual step.
+	// Author is empty unless it is a manual step. Case is the case that it has ended, if that was about the bank's statement.
 	Author Author
+	Case   string
 }
 
 // ReportedMS returns the time that decides its daily report. A correction counts when it is made, so it changes no earlier report.
@@ -44,6 +45,16 @@ func (e Entry) ReportedMS() int64 {
 		return e.DayMS
 	}
 	return e.PostedMS
+}
+
+// Channel returns the entry's channel, Balance, or "".
+func (e Entry) Channel() string {
+	for _, l := range e.Legs {
+		if name, isChannel := strings.CutPrefix(l.Account, "channel:"); isChannel {
+			return name
+		}
+	}
+	return e.Method
 }
 
 // LineOf returns what the legs of a channel's payment or refund add to a statement. count is -1 if they reverse it.

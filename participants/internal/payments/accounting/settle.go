@@ -32,7 +32,7 @@ type Payout struct {
 	CarriedOut int64  `json:"carried_out"`
 	// Held means that a payout hold has carried a positive total too.
 	Held bool `json:"held,omitempty"`
-	// Withheld is the part of CarriedOut that waits for open cases.
+	// Withheld is the part of CarriedOut that waits for open cases, or that later refunds need under a refund limit.
 	Withheld int64 `json:"withheld,omitempty"`
 }
 
@@ -43,10 +43,18 @@ type Statement struct {
 	Legs    []Leg    `json:"legs"`
 }
 
+// Limits say what a settlement must not pay.
+type Limits struct {
+	IsHeld bool
+	// Withheld waits for open cases. It is by currency.
+	Withheld map[string]int64
+	// Most is nil unless the merchant has a refund limit.
+	Most func(currency string) int64
+}
+
 // Settle closes the book's open postings up to and including a day. It returns the statement and the change to the book.
 // The change subtracts only what it has seen, so a concurrent posting stays open for the next cycle.
-// withheld is what it must not pay, by currency.
-func Settle(book Counters, lastDay string, isHeld bool, withheld map[string]int64) (Statement, Counters) {
+func Settle(book Counters, lastDay string, limits Limits) (Statement, Counters) {
 	st, change := Statement{Lines: []Line{}, Payouts: []Payout{}, Legs: []Leg{}}, Counters{}
 	columns, nets := map[string]map[string]int64{}, map[string]int64{}
 	for name, n := range book {
@@ -76,12 +84,16 @@ func Settle(book Counters, lastDay string, isHeld bool, withheld map[string]int6
 	for _, code := range slices.Sorted(maps.Keys(nets)) {
 		p := Payout{Currency: code, CarriedIn: book[key("carry", code)], Net: nets[code]}
 		p.Amount, p.CarriedOut = max(p.CarriedIn+p.Net, 0), min(p.CarriedIn+p.Net, 0)
-		if isHeld && p.Amount > 0 {
+		if limits.IsHeld && p.Amount > 0 {
 			p.Held = true
 			p.CarriedOut = p.Amount
 			p.Amount = 0
 		}
-		p.Withheld = min(p.Amount, max(0, withheld[code]))
+		payable := p.Amount - max(0, limits.Withheld[code])
+		if limits.Most != nil {
+			payable = min(payable, limits.Most(code))
+		}
+		p.Withheld = p.Amount - max(0, payable)
 		p.Amount -= p.Withheld
 		p.CarriedOut += p.Withheld
 		st.Payouts, change[key("carry", code)] = append(st.Payouts, p), p.CarriedOut-p.CarriedIn

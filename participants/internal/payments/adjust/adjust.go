@@ -124,8 +124,13 @@ func (s *Service) commit(ctx context.Context, in request, p *plan) (*adjustment,
 	if charged := book.Balances(accounting.Fees)[p.Terms.Currency]; p.Fee < 0 && charged+p.Fee < 0 {
 		return nil, problem.Refused("adjustment_exceeds_payment", "fee", "%d of the merchant's booked fees can be returned, in minor units of %s", max(0, charged), p.Terms.Currency)
 	}
-	if err := admitBank(in, p, book); err != nil {
+	if err := admitRepayment(in, p, book); err != nil {
 		return nil, err
+	}
+	if in.Type == typeReturnedPayout {
+		if err := book.ReturnPayout(ctx, posting, p.Currency, in.Amount, in.Case != ""); err != nil {
+			return nil, err
+		}
 	}
 	posting.Add(p.withheld, 1)
 	made := &adjustment{Action: p.record, Request: in, Legs: posting.Legs()}
@@ -148,7 +153,11 @@ func (s *Service) commit(ctx context.Context, in request, p *plan) (*adjustment,
 		}
 		m.Merchant = merchant.BalanceID(made.Merchant)
 	}
-	batch, err := book.Post(ctx, m, posting, books.Manual{Author: made.Author, Legs: made.Legs, Line: line, Rate: p.Terms.Rate, ChannelNo: fmt.Sprintf("%.200s", p.channelNo)})
+	manual := books.Manual{Author: made.Author, Legs: made.Legs, Line: line, Rate: p.Terms.Rate, ChannelNo: fmt.Sprintf("%.200s", p.channelNo)}
+	if in.movesBank() {
+		manual.Case = in.Case
+	}
+	batch, err := book.Post(ctx, m, posting, manual)
 	if err != nil {
 		return nil, err
 	}

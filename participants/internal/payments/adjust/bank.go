@@ -75,13 +75,10 @@ func (s *Service) planBank(ctx context.Context, c *settings.Settings, p *plan, i
 	return err
 }
 
-// admitBank keeps a mistyped amount from being paid out. The commit replaces the book's version, so no other adjustment intervenes.
-func admitBank(in request, p *plan, book *books.Draft) error {
-	paidOut, debt := book.Balances(accounting.Payouts)[p.Currency], max(0, -book.Balances(accounting.Merchant)[p.Currency])
-	switch {
-	case in.Type == typeReturnedPayout && in.Amount > paidOut:
-		return problem.Refused("adjustment_exceeds_payment", "amount", "the merchant was paid %d, in minor units of %s", paidOut, p.Currency)
-	case in.Type == typeRepayment && in.Amount > debt && in.Case == "":
+// admitRepayment keeps a mistyped amount from being paid out. The commit replaces the book's version, so no other adjustment intervenes.
+func admitRepayment(in request, p *plan, book *books.Draft) error {
+	debt := max(0, -book.Balances(accounting.Merchant)[p.Currency])
+	if in.Type == typeRepayment && in.Amount > debt && in.Case == "" {
 		return problem.Refused("adjustment_exceeds_payment", "amount", "the merchant owes %d, in minor units of %s; more needs the case of a bank statement that lists it", debt, p.Currency)
 	}
 	return nil

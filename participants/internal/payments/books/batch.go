@@ -51,7 +51,7 @@ func (b Batch) Entries(createdMS int64) (all []accounting.Entry) {
 		switch manual := b.Manual[i]; {
 		case manual != nil:
 			e.Line, e.Legs, e.Author, e.Rate = manual.Line, manual.Legs, manual.Author, manual.Rate
-			e.ChannelNo = manual.ChannelNo
+			e.ChannelNo, e.Case = manual.ChannelNo, manual.Case
 		case m.Method == accounting.Balance:
 			e.Line, e.Legs = balancePosting(m)
 			e.Rate = "1"

@@ -5,6 +5,7 @@
 package books
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"sync"
@@ -41,6 +42,8 @@ type Keeper struct {
 	CheckStores func(context.Context) error
 	// Comparisons returns what day end has compared. It is nil in the command gateway.
 	Comparisons func(*settings.Settings) FindGap
+	// PayoutLimits is refundlimit.Guard.PayoutLimits. It is nil in the command gateway.
+	PayoutLimits func(ctx context.Context, merchant string) (most func(currency string) int64, _ []store.Change, _ error)
 	// Notify sends the notices that are due, and returns their new states.
 	Notify func(context.Context, messages.Notices) (messages.Notices, error)
 	// Booked, if not nil, receives the messages of each batch that this process has committed.
@@ -112,10 +115,13 @@ type Totals struct {
 	// Hold is nil unless payouts are held.
 	Hold  *accounting.Author
 	Holds []Hold
+	// IsChanging means that a batch, settlement or hold is being committed.
+	IsChanging bool
 }
 
 // Totals is empty for a merchant without a book.
 func (s *Keeper) Totals(ctx context.Context, merchant string) (Totals, error) {
 	head, a, err := store.Load[book](ctx, s.Store, store.BookAccount(merchant))
-	return Totals{head.LastCycle, accounting.Counters(a.Counters).Balances(), a.Counters[counterIncome], head.Hold, head.holds()}, err
+	held, holdsErr := holdsOf(head, a.Counters)
+	return Totals{head.LastCycle, accounting.Counters(a.Counters).Balances(), a.Counters[counterIncome], held.first(), held, a.Pending > 0}, cmp.Or(err, holdsErr)
 }

@@ -2,6 +2,10 @@ package books
 
 import (
 	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
 	"net/http"
 	"slices"
 	"strings"
@@ -23,53 +27,86 @@ type Hold struct {
 	accounting.Author
 }
 
-// holds returns all of them. An older release stores only Hold.
-func (b *book) holds() []Hold {
-	if len(b.Holds) == 0 && b.Hold != nil {
-		return []Hold{{b.Hold.Reason, *b.Hold}}
+// holdPrefix starts the name of a book's counter for a hold, which follows in JSON. An older release keeps counters when it rewrites
+// the book. It knows only the document's Hold, which therefore repeats the first one.
+const holdPrefix = "hold|"
+
+// holds are a merchant's, oldest first.
+type holds []Hold
+
+func holdsOf(head book, counters map[string]int64) (all holds, _ error) {
+	for _, name := range slices.Sorted(maps.Keys(counters)) {
+		text, isHold := strings.CutPrefix(name, holdPrefix)
+		if !isHold {
+			continue
+		}
+		var h Hold
+		if err := json.Unmarshal([]byte(text), &h); err != nil {
+			return nil, fmt.Errorf("a payout hold is damaged; run lockstep drift run: %w", err)
+		}
+		all = append(all, h)
 	}
-	return b.Holds
+	isByOlderRelease := head.Hold != nil && !slices.ContainsFunc(all, func(h Hold) bool { return h.At.Equal(head.Hold.At) && h.Reason == head.Hold.Reason })
+	if isByOlderRelease {
+		all = append(all, Hold{head.Hold.Reason, *head.Hold})
+	}
+	slices.SortStableFunc(all, func(a, b Hold) int { return a.At.Compare(b.At) })
+	return all, nil
 }
 
-func (b *book) setHolds(holds []Hold) {
-	b.Holds, b.Hold = holds, nil
-	if len(holds) > 0 {
-		b.Hold = &holds[0].Author
+// first returns nil if there is none.
+func (all holds) first() *accounting.Author {
+	if len(all) == 0 {
+		return nil
 	}
+	return &all[0].Author
 }
 
-// place reports whether the hold is new.
-func (b *book) place(h Hold) (bool, error) {
-	holds := b.holds()
-	if slices.ContainsFunc(holds, func(old Hold) bool { return old.Name == h.Name }) {
-		return false, nil
+// replacing returns the change that stores them in place of a book's.
+func (all holds) replacing(counters map[string]int64) map[string]int64 {
+	change := map[string]int64{}
+	for name, n := range counters {
+		if strings.HasPrefix(name, holdPrefix) {
+			change[name] = -n
+		}
 	}
-	if len(holds) >= maxHolds {
-		return false, problem.Refused("too_many_holds", "", "a merchant can have %d holds", maxHolds)
+	for _, h := range all {
+		change[holdPrefix+string(store.Encode(h))]++
 	}
-	b.setHolds(append(holds, h))
-	return true, nil
+	maps.DeleteFunc(change, func(_ string, n int64) bool { return n == 0 })
+	return change
+}
+
+// place returns the hold's name, or "" if it exists.
+func (all *holds) place(h Hold) (string, error) {
+	if slices.ContainsFunc(*all, func(old Hold) bool { return old.Name == h.Name }) {
+		return "", nil
+	}
+	if len(*all) >= maxHolds {
+		return "", problem.Refused("too_many_holds", "", "a merchant can have %d holds", maxHolds)
+	}
+	*all = append(*all, h)
+	return h.Name, nil
 }
 
 // release returns the name of the hold that it has ended, or "". Without a name, it ends only a single hold.
-func (b *book) release(name string) (string, error) {
-	holds := b.holds()
+func (all *holds) release(name string) (string, error) {
 	var names []string
-	for _, h := range holds {
+	for _, h := range *all {
 		names = append(names, h.Name)
 	}
-	if name == "" && len(holds) > 1 {
+	if name == "" && len(names) > 1 {
 		return "", problem.Conflict("several_holds", "name", "the merchant has the holds %q; name the one to release", names)
 	}
-	i := slices.IndexFunc(holds, func(h Hold) bool { return name == "" || h.Name == name })
+	i := slices.IndexFunc(names, func(own string) bool { return name == "" || own == name })
 	if i < 0 {
 		return "", nil
 	}
-	b.setHolds(slices.Delete(holds, i, i+1))
+	*all = slices.Delete(*all, i, i+1)
 	return names[i], nil
 }
 
-// PostHold serves POST /merchants/{id}/hold. The holds are part of the book's document, which every settlement replaces.
+// PostHold serves POST /merchants/{id}/hold. The holds change together with the book's document, which every settlement replaces.
 // A settlement that commits after the answer has therefore seen them.
 func (s *Keeper) PostHold(r *http.Request, merchant string) (any, error) {
 	in, decodeErr := jsonapi.Decode[struct {
@@ -85,23 +122,41 @@ func (s *Keeper) PostHold(r *http.Request, merchant string) (any, error) {
 	if in.Held == nil {
 		return nil, problem.Invalid("held", "it must be true or false")
 	}
-	var refusal error
-	head, err := trail.Update(r.Context(), s.Store, store.BookAccount(merchant), func(b *book) *accounting.Action {
-		record := &accounting.Action{Author: author, Merchant: merchant, Old: accounting.Values{"held": b.Hold != nil}}
-		var isChanged bool
-		if *in.Held {
-			record.Type, record.Number = "payout.held", cmp.Or(in.Name, author.Reason)
-			isChanged, refusal = b.place(Hold{record.Number, author})
-		} else {
-			record.Type = "payout.released"
-			record.Number, refusal = b.release(in.Name)
-			isChanged = record.Number != ""
+	record := accounting.Action{Type: "payout.released", Author: author, Merchant: merchant}
+	edit := func(all *holds) (string, error) { return all.release(in.Name) }
+	if *in.Held {
+		record.Type = "payout.held"
+		edit = func(all *holds) (string, error) { return all.place(Hold{cmp.Or(in.Name, author.Reason), author}) }
+	}
+	head, all, err := s.editHolds(r.Context(), record, edit)
+	return map[string]any{"held": len(all) > 0, "holds": append(holds{}, all...), "last_cycle": head.LastCycle}, err
+}
+
+// editHolds commits nothing unless edit returns the name of a hold that it has changed.
+func (s *Keeper) editHolds(ctx context.Context, record accounting.Action, edit func(*holds) (string, error)) (head book, all holds, err error) {
+	ctx, cancel := context.WithTimeout(ctx, store.RequestTimeout)
+	defer cancel()
+	account := store.BookAccount(record.Merchant)
+	err = store.Retry(ctx, func() (err error) {
+		var stored store.Account
+		if head, stored, err = store.Load[book](ctx, s.Store, account); err != nil {
+			return err
 		}
-		if !isChanged {
-			return nil
+		if stored.Pending > 0 { // An earlier request may still change it.
+			return store.ErrConflict
 		}
-		record.New = accounting.Values{"held": b.Hold != nil}
-		return record
+		if all, err = holdsOf(head, stored.Counters); err != nil {
+			return err
+		}
+		record.Old = accounting.Values{"held": len(all) > 0}
+		if record.Number, err = edit(&all); err != nil || record.Number == "" {
+			return err
+		}
+		record.New = accounting.Values{"held": len(all) > 0}
+		head.Hold = all.first()
+		change := s.Store.Write(account, stored, head)
+		change.Add = all.replacing(stored.Counters)
+		return s.Store.Commit(ctx, trail.With(s.Store, change, record)...)
 	})
-	return map[string]any{"held": head.Hold != nil, "holds": append([]Hold{}, head.holds()...), "last_cycle": head.LastCycle}, cmp.Or(err, refusal)
+	return head, all, err
 }

@@ -22,6 +22,8 @@ type Manual struct {
 	Rate string          `json:"rate,omitempty"`
 	// ChannelNo is the number in the statement of an adjustment's case.
 	ChannelNo string `json:"channel_no,omitempty"`
+	// Case is the id of that case, if it was about the bank's statement.
+	Case string `json:"case,omitempty"`
 }
 
 // fundingEntry moves an amount from an account to the buyers.

@@ -26,8 +26,6 @@ type book struct {
 	LastCycle string `json:"last_cycle"`
 	// Hold is set while payouts are held. It requires the balances' data format 6.
 	Hold *accounting.Author `json:"hold,omitempty"`
-	// Holds has all of them, and Hold is the first.
-	Holds []Hold `json:"holds,omitempty"`
 }
 
 // Settlement is a merchant's result of one cycle. A cycle is named by its last business day.
@@ -237,14 +235,19 @@ func (s *Keeper) settle(ctx context.Context, merchant string, in SettlementReque
 				"see lockstep region status and repeat the request, or set accept_doubt to leave them to a later cycle", cause, len(unbooked), unbooked[0])
 		}
 		st = &Settlement{ID: merchant + ":" + cycle, Merchant: merchant, Cycle: cycle, Previous: head.LastCycle, Created: s.Store.Clock()}
-		head.LastCycle = cycle
+		held, holdsErr := holdsOf(head, accounts[0].Counters)
+		most, limitChanges, err := s.payoutLimits(ctx, merchant)
+		if err := cmp.Or(holdsErr, err); err != nil {
+			return err
+		}
+		head.LastCycle, head.Hold = cycle, held.first()
 		closing := s.Store.Write(ids[0], accounts[0], head)
 		open, cut := closable(accounts[0].Counters, in)
 		var withheld map[string]int64
 		if compared.zone.RequireReconciliation && in.Waiver == "" {
 			withheld = open.WithheldUntil(cycle)
 		}
-		st.Statement, closing.Add = accounting.Settle(open, cycle, head.Hold != nil, withheld)
+		st.Statement, closing.Add = accounting.Settle(open, cycle, accounting.Limits{IsHeld: len(held) > 0, Withheld: withheld, Most: most})
 		if gaps, err = compared.check(ctx, st, open, cut); err != nil {
 			return err
 		}
@@ -260,9 +263,16 @@ func (s *Keeper) settle(ctx context.Context, merchant string, in SettlementReque
 		if len(st.Payouts) == 0 {
 			return s.Store.Commit(ctx, closing, settled)
 		}
-		return s.Store.Commit(ctx, append([]store.Change{closing}, trail.With(s.Store, settled, st.record(in, gaps))...)...)
+		return s.Store.Commit(ctx, slices.Concat([]store.Change{closing}, trail.With(s.Store, settled, st.record(in, gaps)), limitChanges)...)
 	})
 	return st, gaps, err
+}
+
+func (s *Keeper) payoutLimits(ctx context.Context, merchant string) (most func(currency string) int64, _ []store.Change, _ error) {
+	if s.PayoutLimits == nil {
+		return nil, nil, nil
+	}
+	return s.PayoutLimits(ctx, merchant)
 }
 
 // requireSameWithheld follows the check of the comparisons, unless withheld is nil. A comparison that has ended since the book was read

@@ -58,7 +58,7 @@ func rowsOf(e accounting.Entry, zone *time.Location) (rows []row) {
 		if i < 0 {
 			i = len(rows)
 			rows = append(rows, row{
-				ID: e.ID, Type: e.Type, At: time.UnixMilli(e.ReportedMS()).In(zone), Channel: channelOf(e), Merchant: e.Merchant, Buyer: e.Buyer, Payment: e.Payment,
+				ID: e.ID, Type: e.Type, At: time.UnixMilli(e.ReportedMS()).In(zone), Channel: e.Channel(), Merchant: e.Merchant, Buyer: e.Buyer, Payment: e.Payment,
 				OrderNo: e.OrderNo, Number: cmp.Or(e.Number, e.RefundNo), ChannelNo: e.ChannelNo, Rate: e.Rate, FeeVersion: e.FeeVersion, By: e.Author.By, Reason: e.Author.Reason, Currency: l.Currency,
 			})
 		}

@@ -102,7 +102,7 @@ func (all sheets) add(day span, e accounting.Entry) {
 			sheet.Opening.add(l)
 			continue
 		}
-		m := sheet.movement(e.Type, channelOf(e))
+		m := sheet.movement(e.Type, e.Channel())
 		m.add(l)
 		if !slices.ContainsFunc(e.Legs[:i], func(earlier accounting.Leg) bool { return earlier.Currency == l.Currency }) {
 			m.Count++
@@ -118,14 +118,4 @@ func (s *Sheet) movement(kind, channel string) *Movement {
 		s.Movements = slices.Insert(s.Movements, i, &Movement{Type: kind, Channel: channel})
 	}
 	return s.Movements[i]
-}
-
-// channelOf returns an entry's channel, balance, or "".
-func channelOf(e accounting.Entry) string {
-	for _, l := range e.Legs {
-		if name, isChannel := strings.CutPrefix(l.Account, "channel:"); isChannel {
-			return name
-		}
-	}
-	return e.Method
 }

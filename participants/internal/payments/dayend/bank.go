@@ -110,7 +110,10 @@ func (b *bankComparison) match(ctx context.Context, result *reconciled) error {
 		if err != nil {
 			return err
 		}
-		lines = append(lines, own...)
+		for _, l := range own {
+			l.Case = bankCaseID(recon.Short, l)
+			lines = append(lines, l)
+		}
 	}
 	postings, err := b.postings(ctx, from, lines)
 	if err != nil {
@@ -144,7 +147,9 @@ func (b *bankComparison) postings(ctx context.Context, from time.Time, lines []h
 			t := history.Transfer{
 				Reference: cmp.Or(e.ChannelNo, e.Number), Amount: -l.Amount, Currency: l.Currency, AtMS: e.PostedMS,
 				Name: e.ID, Day: b.settings.Day(time.UnixMilli(e.PostedMS)), IsOptional: strings.HasPrefix(e.Type, "balance."),
+				Ends: e.Case, Party: fmt.Sprint(settings.MerchantID(e.Merchant), " ", e.Buyer, " ", e.Channel()),
 			}
+			t.Case = bankCaseID(recon.Long, t)
 			if movesBank := l.Account == accounting.Bank || l.Account == accounting.Payouts; movesBank && (!t.IsOptional || isNamed[t.Reference]) {
 				all = append(all, t)
 			}
@@ -154,7 +159,7 @@ func (b *bankComparison) postings(ctx context.Context, from time.Time, lines []h
 	err := b.Store.Scan(ctx, "kind IN (?, ?) AND updated_ms >= ? AND state LIKE ? ORDER BY created_ms, id", args, func(id string, a store.Account) error {
 		if kind, _, _ := store.Split(id); kind == store.KindSettlement {
 			st, err := store.Decode[books.Settlement](a)
-			add(accounting.Entry{ID: st.ID, Number: st.ID, PostedMS: st.Created.UnixMilli(), Legs: st.Legs})
+			add(accounting.Entry{ID: st.ID, Merchant: st.Merchant, Number: st.ID, PostedMS: st.Created.UnixMilli(), Legs: st.Legs})
 			return err
 		}
 		batch, err := store.Decode[books.Batch](a)
@@ -166,9 +171,13 @@ func (b *bankComparison) postings(ctx context.Context, from time.Time, lines []h
 	return all, err
 }
 
+func bankCaseID(class recon.Class, t history.Transfer) string {
+	return gateway.CasePrefix + store.Hash(t.Day, fmt.Sprint("bank ", class, " ", t.Currency, " ", t.Name))
+}
+
 func (b *bankComparison) finding(class recon.Class, t history.Transfer, text string) recon.Finding {
 	f := recon.Finding{
-		ID: gateway.CasePrefix + store.Hash(t.Day, fmt.Sprint("bank ", class, " ", t.Currency, " ", t.Name)), Channel: b.Bank.Channel, Kind: channelfile.Bill,
+		ID: t.Case, Channel: b.Bank.Channel, Kind: channelfile.Bill,
 		Day: compactDay(t.Day), Class: class, Status: recon.StatusOpen, Key: t.Reference, Text: text + ": " + channelfile.Money(t.Amount, t.Currency),
 	}
 	row := &recon.Row{Key: t.Reference, Amount: max(t.Amount, -t.Amount), Outgoing: t.Amount < 0, Currency: t.Currency, State: channelfile.Paid, AtMS: t.AtMS}

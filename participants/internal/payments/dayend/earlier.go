@@ -4,6 +4,9 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/gateway"
@@ -44,6 +47,9 @@ func (e earlierFacts) addTo(ctx context.Context, p *gateway.Payment) error {
 			continue
 		}
 		purpose, err := e.purposeOf(ctx, made.ID)
+		if err == nil && purpose == (history.Purpose{}) {
+			purpose, err = e.closedDispute(ctx, p, made.Amount)
+		}
 		if err != nil {
 			return fmt.Errorf("find the case of adjustment %s: %w", made.ID, err)
 		}
@@ -140,4 +146,26 @@ func (e earlierFacts) purposeOf(ctx context.Context, adjustment string) (history
 		return history.Purpose{}, err
 	}
 	return gateway.UnjudgedPurpose(&c.Finding), nil
+}
+
+// closedDispute finds the dispute whose case was closed because an older release's adjustment had taken its amount already.
+// That line is in no history, so the adjustment would otherwise cancel the next equal one.
+func (e earlierFacts) closedDispute(ctx context.Context, p *gateway.Payment, amount int64) (history.Purpose, error) {
+	cases, err := e.listCases(ctx, "", "", true, -1)
+	if err != nil {
+		return history.Purpose{}, err
+	}
+	used := slices.Collect(maps.Values(p.History().Purposes))
+	for _, f := range cases {
+		isClosedDispute := f.Class == recon.Dispute && strings.HasPrefix(f.Outcome, closedPrefix) && gateway.PaymentOf(&f) == p.ID
+		if correction, _ := gateway.CorrectionOf(&f); !isClosedDispute || correction != amount {
+			continue
+		}
+		i := slices.Index(used, gateway.UnjudgedPurpose(&f))
+		if i < 0 {
+			return gateway.UnjudgedPurpose(&f), nil
+		}
+		used = slices.Delete(used, i, i+1)
+	}
+	return history.Purpose{}, nil
 }

@@ -52,11 +52,12 @@ func (f *lineFilter) observe(ours, theirs []recon.Row) {
 		f.endPayment()
 		f.payment = payment
 	}
+	mayBeTakenBack := len(theirs) > 1 && slices.ContainsFunc(theirs, func(r recon.Row) bool { return r.State == channelfile.Failed })
 	theirs = slices.DeleteFunc(theirs, func(r recon.Row) bool { return r.State != channelfile.Paid || r.Class() == recon.Fee })
 	isSame := func(a, b recon.Row) bool {
 		return b.Class() == "" && a.Signed() == b.Signed() && a.Currency == b.Currency
 	}
-	f.differs = f.differs || !slices.EqualFunc(ours, theirs, isSame)
+	f.differs = f.differs || mayBeTakenBack || !slices.EqualFunc(ours, theirs, isSame)
 	for _, r := range theirs {
 		place := history.Place{Statement: f.statement, Key: key}
 		f.lines = append(f.lines, history.Line{Place: place, Class: r.Class(), Amount: r.Signed(), Currency: r.Currency, AtMS: r.AtMS})
@@ -82,9 +83,12 @@ func (f *lineFilter) finish(findings []recon.Finding) map[string]*history.Readin
 		switch {
 		case found.Ours != nil && found.Theirs == nil:
 			f.readingOf(payment).Missing = append(f.readingOf(payment).Missing, place)
-		case found.Ours == nil && found.Class == recon.TakenBack: // The line has failed afterwards, so it must not be booked.
+		case gateway.MovesNothing(&found): // Its line must not be booked.
 			reading := f.readingOf(payment)
 			reading.Lines = slices.DeleteFunc(reading.Lines, func(l history.Line) bool { return l.Place == place && l.Class == "" })
+		case found.Class == recon.TakenBack:
+			line := history.Line{Place: place, Class: recon.TakenBack, Amount: -found.Ours.Signed(), Currency: found.Ours.Currency, AtMS: found.Theirs.AtMS}
+			f.readingOf(payment).Lines = append(f.readingOf(payment).Lines, line)
 		}
 	}
 	return f.readings

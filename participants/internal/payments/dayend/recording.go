@@ -93,7 +93,7 @@ func (r *recording) noteCase(c *dayCase) { r.standing[c.ID] = c }
 
 // isJudged reports whether a payment's history decides a finding of this statement.
 func (r *recording) isJudged(f recon.Finding) bool {
-	return r.own[gateway.PaymentOf(&f)] && history.IsJudged(f.Class)
+	return r.own[gateway.PaymentOf(&f)] && history.IsJudged(f.Class) && !gateway.MovesNothing(&f)
 }
 
 func (r *recording) storeOtherFindings(ctx context.Context) error {

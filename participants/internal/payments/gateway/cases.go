@@ -84,6 +84,8 @@ func (p *Payment) describe(d history.Difference) string {
 		return "this or another statement already lists it; ask the channel whether it has moved " + listed + " again"
 	case d.Class == dayend.Short:
 		return "paid in the statement but missing from our records"
+	case d.Class == dayend.TakenBack:
+		return "the statement lists it as paid and later as failed; ask the channel who has the money"
 	case d.Class == dayend.Dispute:
 		return "the statement lists a dispute or chargeback: " + listed
 	}
@@ -121,7 +123,12 @@ func (p *Payment) isOutdated(f *dayend.Finding) bool {
 
 // Judges reports whether the payment's history decides a case. That includes each revised case with a Correction.
 func (p *Payment) Judges(f *dayend.Finding) bool {
-	return p.history.Covers(PlaceOf(f), f.Class) || f.Class == history.Revised && f.Correction != 0
+	return p.history.Covers(PlaceOf(f), f.Class) && !MovesNothing(f) || f.Class == history.Revised && f.Correction != 0
+}
+
+// MovesNothing reports whether a finding is about a line that has failed afterwards, and for which nothing is posted.
+func MovesNothing(f *dayend.Finding) bool {
+	return f.Class == dayend.TakenBack && (f.Ours == nil || f.Ours.State != channelfile.Paid)
 }
 
 // CloseCase records that an operator accepts a case's difference. It reports false if that difference has changed.

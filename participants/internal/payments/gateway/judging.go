@@ -81,6 +81,9 @@ func (p *Payment) verdict() history.Verdict {
 // historyChanges returns what must be added to the counters of the payment and of its merchant's book.
 // It subtracts the stored counters, so it also corrects those that an older release has left outdated.
 func (p *Payment) historyChanges() (own, book accounting.Counters, err error) {
+	for id, purpose := range p.verdict().Assigned {
+		p.history.SetPurpose(id, purpose)
+	}
 	if own, err = p.history.Counters(); err != nil {
 		return nil, nil, err
 	}

@@ -16,6 +16,10 @@ type Transfer struct {
 	// Name identifies a line or posting, and Day is its statement's or business day.
 	Name string `json:"-"`
 	Day  string `json:"-"`
+	// Case is the id of the case that it gets without a counterpart. Ends is that of the case for which it was posted.
+	Case, Ends string `json:"-"`
+	// Party is the merchant, buyer, channel or account on a posting's other side.
+	Party string `json:"-"`
 	// IsOptional marks a buyer's deposit or withdrawal, which may use another account. Only its reference matches it.
 	IsOptional bool `json:"-"`
 }
@@ -25,24 +29,44 @@ const matchesWithin = 15 * 24 * time.Hour
 
 // MatchBank returns the lines and the postings that have no counterpart. Each one matches once.
 //
-// A reference and an amount match first, and then an amount alone, because a remittance carries the channel's own reference.
-// Two remaining postings that cancel each other were a mistake and its undoing, or a payout that never left.
+// A posting for a case matches that case's line, so the case cannot open again and be posted twice. Next, a reference and an amount
+// match. Then an amount alone does, because a remittance carries the channel's own reference.
 func MatchBank(lines, postings []Transfer) (unposted, unlisted []Transfer) {
+	type direction struct {
+		reference  string
+		isIncoming bool
+	}
+	isOurs := map[direction]bool{}
+	for _, p := range postings {
+		isOurs[direction{p.Reference, p.Amount > 0}] = p.Reference != ""
+	}
+	byAmount := func(t Transfer) Transfer { return Transfer{Amount: t.Amount, Currency: t.Currency} }
+	postings, lines = withoutPairs(postings, lines, byAmount, Transfer.ends)
+
 	byReference := func(t Transfer) Transfer {
 		return Transfer{Reference: t.Reference, Amount: t.Amount, Currency: t.Currency}
 	}
 	lines, postings = withoutPairs(lines, postings, byReference, func(line, _ Transfer) bool { return line.Reference != "" })
 	postings = slices.DeleteFunc(postings, func(t Transfer) bool { return t.IsOptional })
 
-	byAmount := func(t Transfer) Transfer { return Transfer{Amount: t.Amount, Currency: t.Currency} }
-	lines, postings = withoutPairs(lines, postings, byAmount, func(line, posting Transfer) bool { return line.apartFrom(posting) <= matchesWithin })
+	lines, postings = withoutPairs(lines, postings, byAmount, func(line, posting Transfer) bool {
+		namesAnother := isOurs[direction{line.Reference, line.Amount > 0}] // Such as a payout that the bank has sent twice.
+		return !namesAnother && line.apartFrom(posting) <= matchesWithin
+	})
+	return lines, withoutUndone(postings)
+}
 
+// withoutUndone drops two postings that cancel each other. They were a mistake and its undoing, or a payout that never left.
+func withoutUndone(postings []Transfer) []Transfer {
 	in := slices.DeleteFunc(slices.Clone(postings), func(t Transfer) bool { return t.Amount < 0 })
 	out := slices.DeleteFunc(postings, func(t Transfer) bool { return t.Amount >= 0 })
 	bySize := func(t Transfer) Transfer { return Transfer{Amount: max(t.Amount, -t.Amount), Currency: t.Currency} }
-	in, out = withoutPairs(in, out, bySize, func(a, b Transfer) bool { return a.apartFrom(b) <= 2*matchesWithin })
-	return lines, append(in, out...)
+	in, out = withoutPairs(in, out, bySize, func(a, b Transfer) bool { return a.ends(b) || b.ends(a) })
+	in, out = withoutPairs(in, out, bySize, func(a, b Transfer) bool { return a.Party == b.Party && a.apartFrom(b) <= 2*matchesWithin })
+	return append(in, out...)
 }
+
+func (t Transfer) ends(other Transfer) bool { return t.Ends != "" && t.Ends == other.Case }
 
 func (t Transfer) apartFrom(other Transfer) time.Duration {
 	return (time.Duration(t.AtMS-other.AtMS) * time.Millisecond).Abs()

@@ -17,7 +17,7 @@ const Revised recon.Class = "revised"
 var (
 	// rowClasses are the classes of differences about a sale or refund itself. lineClasses are those of other money under its number.
 	rowClasses  = []recon.Class{recon.Long, recon.Short, recon.AmountDiffers, recon.StateDiffers, recon.LostAnswer, recon.Duplicate, Revised}
-	lineClasses = []recon.Class{recon.Dispute, recon.Adjustment, recon.Unreferenced}
+	lineClasses = []recon.Class{recon.Dispute, recon.Adjustment, recon.Unreferenced, recon.TakenBack}
 )
 
 // IsAboutRow reports whether the differences of a class are about a sale or refund itself.
@@ -110,6 +110,8 @@ func (p *Payment) differences() (all []Difference) {
 			d.Class, d.Ours = recon.Duplicate, &p.Rows[row]
 		case l.Class == "":
 			d.Class = recon.Short
+		case l.Class == recon.TakenBack:
+			d.Ours = &Row{Channel: l.Channel, Key: l.Key, Amount: -l.Amount, State: channelfile.Paid, AtMS: l.AtMS}
 		}
 		for _, earlier := range all {
 			if earlier.Place == d.Place && earlier.Class == d.Class {

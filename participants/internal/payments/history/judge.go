@@ -35,6 +35,9 @@ type Verdict struct {
 	IsUnlisted bool
 	// TakenBack is the sum of the chargebacks and other debits that a credit may return.
 	TakenBack int64
+	// Assigned has the adjustments without a case that have cancelled an equal difference, by id. The caller stores these purposes,
+	// so that such an adjustment is questioned if its difference disappears.
+	Assigned map[string]Purpose
 }
 
 // Judge compares the books with the statements.
@@ -46,7 +49,7 @@ func Judge(p Payment) (v Verdict) {
 	differences := p.differences()
 	v.IsUnlisted = slices.ContainsFunc(differences, Difference.isUnlistedSale)
 	var forCases []adjusted
-	var withoutCase []int64
+	var withoutCase []Adjustment
 	for _, a := range p.Adjustments {
 		purpose, isKnown := p.Purposes[a.ID]
 		if !IsAboutRow(purpose.Class) {
@@ -55,12 +58,13 @@ func Judge(p Payment) (v Verdict) {
 		switch {
 		case !isKnown, purpose.IsUnjudged && !p.Covers(purpose.Place, purpose.Class): // Its line is not recorded either.
 		case purpose == Purpose{}:
-			withoutCase = append(withoutCase, a.Amount)
+			withoutCase = append(withoutCase, a)
 		default:
 			forCases = append(forCases, adjusted{purpose, a.Amount})
 		}
 	}
-	for _, d := range withoutOffsetting(lessUnassigned(lessAssigned(differences, forCases), withoutCase)) {
+	left, unlisted := v.assign(lessAssigned(differences, forCases), withoutCase)
+	for _, d := range withoutOffsetting(withNetDispute(left, differences, unlisted)) {
 		if slices.Contains(p.Closed, d.Fingerprint()) {
 			v.Closed = append(v.Closed, d)
 			continue
@@ -138,29 +142,38 @@ func sumOf(differences []Difference) (total int64) {
 	return total
 }
 
-// lessUnassigned returns what remains of the differences after the adjustments without a case.
-func lessUnassigned(differences []Difference, amounts []int64) []Difference {
-	isDispute := func(d Difference) bool { return d.Purpose().Class == recon.Dispute && !d.IsEstimate }
-	var unlisted int64
-	for _, amount := range amounts {
-		i := slices.IndexFunc(differences, func(d Difference) bool { return d.Amount == amount && isDispute(d) })
+func isDispute(d Difference) bool { return d.Purpose().Class == recon.Dispute && !d.IsEstimate }
+
+// assign returns what remains of the differences after the adjustments without a case, and the sum of those that cancel none.
+func (v *Verdict) assign(differences []Difference, adjustments []Adjustment) (_ []Difference, unlisted int64) {
+	v.Assigned = map[string]Purpose{}
+	for _, a := range adjustments {
+		i := slices.IndexFunc(differences, func(d Difference) bool { return d.Amount == a.Amount && isDispute(d) })
 		if i < 0 {
-			i = slices.IndexFunc(differences, func(d Difference) bool { return d.Amount == amount && !d.IsEstimate })
+			i = slices.IndexFunc(differences, func(d Difference) bool { return d.Amount == a.Amount && !d.IsEstimate })
 		}
-		if i >= 0 {
-			differences = slices.Delete(differences, i, i+1)
-		} else {
-			unlisted += amount
+		if i < 0 {
+			unlisted += a.Amount
+			continue
 		}
+		v.Assigned[a.ID] = differences[i].Purpose()
+		differences = slices.Delete(differences, i, i+1)
 	}
-	first := slices.IndexFunc(differences, isDispute)
+	return differences, unlisted
+}
+
+// withNetDispute sets the unlisted adjustments against the disputes that are left. It needs a dispute among all of the payment's
+// differences, even an adjusted one. Before any is listed, those adjustments may only have come first.
+func withNetDispute(left, all []Difference, unlisted int64) []Difference {
+	candidates := slices.Concat(left, all)
+	first := slices.IndexFunc(candidates, isDispute)
 	if first < 0 || unlisted == 0 {
-		return differences
+		return left
 	}
-	net := differences[first]
+	net := candidates[first]
 	net.IsNet = true
-	others := slices.DeleteFunc(slices.Clone(differences), isDispute)
-	if net.Amount = sumOf(differences) - sumOf(others) - unlisted; net.Amount == 0 {
+	others := slices.DeleteFunc(slices.Clone(left), isDispute)
+	if net.Amount = sumOf(left) - sumOf(others) - unlisted; net.Amount == 0 {
 		return others
 	}
 	return append(others, net)

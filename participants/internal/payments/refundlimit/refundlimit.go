@@ -2,6 +2,7 @@
 //
 // A refund reaches the merchant's balance only when it ends. Each one is therefore reserved in the limit's document first, and a
 // reservation counts until the refund has ended. The balance is read after that was checked, so no refund is in neither place.
+// A settlement rewrites the document too, so a refund and a payout cannot both count on the same balance.
 package refundlimit
 
 import (
@@ -47,8 +48,9 @@ const (
 // Guard is safe for concurrent use.
 type Guard struct {
 	Store *store.Store
-	// Owed returns a merchant's balance, including its unbooked payments and refunds.
-	Owed func(ctx context.Context, merchant, currency string) (int64, error)
+	// Owed returns a merchant's balance by currency, including its unbooked payments and refunds.
+	// It returns store.ErrConflict while a settlement may be changing that.
+	Owed func(ctx context.Context, merchant string) (map[string]int64, error)
 	// Find reads a refund at its home.
 	Find func(context.Context, Refund) (exists, hasEnded bool, _ error)
 }
@@ -67,33 +69,50 @@ func (g *Guard) Admit(ctx context.Context, merchant string, r Refund) error {
 	if maxDebt, err := g.MaxDebt(ctx, merchant); err != nil || maxDebt == nil {
 		return err
 	}
-	_, err := store.Update(ctx, g.Store, accountOf(merchant), func(l *limit) (err error) {
+	_, err := store.Update(ctx, g.Store, accountOf(merchant), func(l *limit) error {
 		if l.MaxDebt == nil {
 			return nil
 		}
-		if l.Reserved, err = g.stillOpen(ctx, l.Reserved, r); err != nil {
+		room, err := g.room(ctx, merchant, l, r)
+		if err != nil {
 			return err
 		}
 		if len(l.Reserved) >= maxReserved {
 			return problem.Unavailable("the merchant has %d open refunds, and its refund limit allows no more", maxReserved)
 		}
-		left, err := g.Owed(ctx, merchant, r.Currency)
-		if err != nil {
-			return fmt.Errorf("read the merchant's balance: %w", err)
-		}
-		left += *l.MaxDebt
-		for _, other := range l.Reserved {
-			if other.Currency == r.Currency {
-				left -= other.Amount
-			}
-		}
-		if r.Amount > left {
+		if left := room[r.Currency] + *l.MaxDebt; r.Amount > left {
 			return problem.Refused("refund_limit", "amount", "the merchant's balance and refund limit cover %d more, in minor units of %s", max(0, left), r.Currency)
 		}
 		l.Reserved = append(l.Reserved, reservation{r, g.Store.Clock()})
 		return nil
 	})
 	return err
+}
+
+// PayoutLimits returns the most that a settlement may pay, and the changes that it must commit. Both are nil without a limit.
+func (g *Guard) PayoutLimits(ctx context.Context, merchant string) (most func(currency string) int64, _ []store.Change, _ error) {
+	l, stored, err := store.Load[limit](ctx, g.Store, accountOf(merchant))
+	if err != nil || l.MaxDebt == nil {
+		return nil, nil, err
+	}
+	room, err := g.room(ctx, merchant, &l, Refund{})
+	most = func(currency string) int64 { return room[currency] + *l.MaxDebt }
+	return most, []store.Change{g.Store.Write(accountOf(merchant), stored, l)}, err
+}
+
+// room drops the reservations that have ended, and returns the merchant's balance less the others.
+func (g *Guard) room(ctx context.Context, merchant string, l *limit, own Refund) (_ map[string]int64, err error) {
+	if l.Reserved, err = g.stillOpen(ctx, l.Reserved, own); err != nil {
+		return nil, err
+	}
+	room, err := g.Owed(ctx, merchant)
+	if err != nil {
+		return nil, fmt.Errorf("read the merchant's balance: %w", err)
+	}
+	for _, r := range l.Reserved {
+		room[r.Currency] -= r.Amount
+	}
+	return room, nil
 }
 
 // stillOpen also leaves out an earlier reservation of the same request.

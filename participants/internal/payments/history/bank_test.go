@@ -1,0 +1,22 @@
+package history
+
+import "testing"
+
+func TestTheBanksLinesMatchOnlyTheirOwnPostings(t *testing.T) {
+	payout := Transfer{Reference: "a", Amount: -10, Party: "a"}
+	other := Transfer{Reference: "b", Amount: -10, Party: "b"}
+	for name, c := range map[string]struct {
+		lines, postings    []Transfer
+		unposted, unlisted int
+	}{
+		"another reference":         {[]Transfer{{Reference: "x", Amount: -10}}, []Transfer{payout}, 0, 0},
+		"a payout that went twice":  {[]Transfer{payout, payout}, []Transfer{payout, other}, 1, 1},
+		"a payout that never left":  {nil, []Transfer{payout, {Amount: 10, Party: "a"}}, 0, 0},
+		"another merchant's return": {nil, []Transfer{other, {Amount: 10, Party: "a"}}, 0, 2},
+		"undone by its case":        {nil, []Transfer{{Amount: -10, Party: "a", Case: "c"}, {Amount: 10, Ends: "c"}}, 0, 0},
+	} {
+		if unposted, unlisted := MatchBank(c.lines, c.postings); len(unposted) != c.unposted || len(unlisted) != c.unlisted {
+			t.Errorf("%s: unposted %v, unlisted %v", name, unposted, unlisted)
+		}
+	}
+}
