@@ -46,6 +46,7 @@ func (s *historyCase) comparison() []step {
 	return []step{
 		{"fill", true, s.fillAndProtect},
 		{"load the indexes", true, s.loadIndexes},
+		{"report", s.selected("report"), s.dailyReports},
 		{"throughput", true, s.throughput},
 		{"scan", s.selected("scan"), s.incrementalScan},
 		{"handover", s.selected("handover"), s.handovers},

@@ -10,6 +10,7 @@ type results struct {
 	peak, bytesPerPayment    float64
 	merchantWait, regionWait time.Duration
 	scan, untilProtected     time.Duration
+	ended, current           time.Duration // daily reports
 	outage, near, far        outage
 	// memory is the largest resident size of any process, in bytes. largest names that process.
 	memory  int64
@@ -32,6 +33,10 @@ func (b *historyCmd) report(small, large *results) {
 	if b.selected("failover") {
 		ratio("failover to first payment", small.outage.failover, large.outage.failover)
 		ratio("a region's return", small.outage.recovery, large.outage.recovery)
+	}
+	if b.selected("report") {
+		b.targets.AtMost("the report of an ended day, against the small case", "%.2f", large.ended.Seconds()/small.ended.Seconds(), 2)
+		b.targets.AtMost("the report of the current day, against the small case", "%.2f", large.current.Seconds()/small.current.Seconds(), 2)
 	}
 	if b.selected("scan") {
 		ratio("an incremental scan", small.scan, large.scan)

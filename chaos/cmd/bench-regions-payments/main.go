@@ -81,7 +81,7 @@ func main() {
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	command := kong.Parse(&cli, kong.BindTo(ctx, (*context.Context)(nil)),
-		kong.Vars{"rows": survivalRowNames(), "phases": phaseNames(), "measures": "throughput,scan,handover,rejoin,failover,backlog,verify,storage"})
+		kong.Vars{"rows": survivalRowNames(), "phases": phaseNames(), "measures": "throughput,report,scan,handover,rejoin,failover,backlog,verify,storage"})
 	cli.Payments.common, cli.History.common, cli.Production.common = &cli.Common, &cli.Common, &cli.Common
 	fmt.Printf("%s; %d cores\n", time.Now().Format(time.DateTime), runtime.NumCPU())
 	err := command.Run(&cli.Production, &cli.Common)

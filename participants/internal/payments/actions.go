@@ -52,6 +52,9 @@ func (s *Service) getAudit(r *http.Request) (any, error) {
 	}
 	classes := map[string][]listing.Class{"": {listing.Audited, listing.Routine}, "true": {listing.Routine}, "false": {listing.Audited}}
 	q := listing.Query{Classes: classes[r.URL.Query().Get("routine")], Merchant: s.merchantID(r.URL.Query().Get("merchant")), Buyer: r.URL.Query().Get("buyer")}
+	if q.Buyer != "" && slices.Contains(q.Classes, listing.Routine) {
+		q.Classes = append(q.Classes, listing.Received)
+	}
 	items, next, err := s.page(r, q, q, limit)
 	if err != nil {
 		return nil, err

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net/http/httptest"
 	"strings"
 	"testing"
 	"time"
@@ -110,4 +111,37 @@ func TestATransferMovesMoneyOnce(t *testing.T) {
 	f.private("GET /audit?routine=true", "", 200, `"to":"bob"`)
 	f.private("GET /buyers/bob/history", "", 200, `"type":"transfer","amount":300`)
 	equal(t, "the buyers", f.dailyReport().Buyers[0], daily.Holding{Currency: "CNY", Accounts: 9999, Books: 9999})
+}
+
+func TestRulesAndTheAuditTrailSeeATransfersRecipient(t *testing.T) {
+	f := newBusinessDay(t, nil)
+	f.configure(`,"risk":[{"name":"blocked","when":"recipient == 'sam'","action":"deny"}]`)
+	for to, status := range map[string]int{"bob": 200, "sam": 422} {
+		f.private("POST /accounts", `{"kind":"buyer","id":"`+to+`"}`, 204, "")
+		f.private("POST /v1/transfers", `{"from":"ann","to":"`+to+`","transfer_no":"`+to+`","amount":5}`, status, "")
+	}
+	for _, query := range []string{"", "?buyer=ann", "?buyer=bob"} {
+		equal(t, "the transfers in /audit"+query, strings.Count(f.private("GET /audit"+query, "", 200, ""), "balance.transfer"), 1)
+	}
+}
+
+func TestAnIdempotencyKeyMakesOneTransfer(t *testing.T) {
+	f := newBusinessDay(t, nil)
+	f.private("POST /accounts", `{"kind":"buyer","id":"bob"}`, 204, "")
+	for i, number := range []string{"a", "a", "b"} {
+		r := httptest.NewRequestWithContext(t.Context(), "POST", "/v1/transfers", strings.NewReader(`{"from":"ann","to":"bob","transfer_no":"`+number+`","amount":5}`))
+		r.Header.Set("Idempotency-Key", "k")
+		w := operatorContract().serve(t, f.JoinedHandler(), r)
+		equal(t, "the status of "+w.Body.String(), w.Code, []int{200, 200, 409}[i])
+	}
+	f.annHas(9995)
+}
+
+func TestEachChangeOfABuyersStatusHasOneRecord(t *testing.T) {
+	f := newBusinessDay(t, nil)
+	for _, status := range []string{"open", "frozen", "frozen", "open", "frozen"} {
+		f.private("POST /accounts/status", `{"kind":"buyer","id":"ann","status":"`+status+`","reason":"fraud"}`, 204, "")
+	}
+	records := f.private("GET /audit?buyer=ann&routine=false", "", 200, `"old":{"status":"open"},"new":{"status":"frozen"}`)
+	equal(t, "the records", strings.Count(records, `"reason":"fraud"`), 3)
 }

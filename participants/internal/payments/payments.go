@@ -44,7 +44,6 @@ import (
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/store"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/tasks"
 	"github.com/lockstep-tx/lockstep/participants/internal/recheck"
-	api "github.com/lockstep-tx/lockstep/participants/payment"
 	"github.com/lockstep-tx/lockstep/region/encryption"
 	"github.com/lockstep-tx/lockstep/region/format"
 	"github.com/lockstep-tx/lockstep/region/reconcile/channelfile"
@@ -123,7 +122,7 @@ func Open(ctx context.Context, c Config, openBalances func(balance.Options) (*ba
 	options := balance.Options{
 		Format: format.AuditedShop, CheckEveryPosting: c.CheckEveryPosting, SenderOf: problem.OperatorOf,
 		Screen: s.screen, Limit: s.limitBalancePayment, CheckClose: s.checkClose, CheckName: refuseReservedName, CheckReserve: s.checkReserve,
-		LimitRefund: s.limitBalanceRefund,
+		LimitRefund: s.limitBalanceRefund, BindTransferKey: s.bindTransferKey, RecordStatus: s.recordStatus,
 	}
 	if s.Balances, err = openBalances(options); err != nil {
 		return nil, err
@@ -178,6 +177,7 @@ func (s *Service) wire(ctx context.Context, index store.Index) (err error) {
 			Store: s.store, Settings: s.Settings, Holdings: s.Balances.Holdings, Backlog: s.books.Backlog,
 			Actions: s.actionsBetween, Unreconciled: s.dayEnd.Unreconciled, CheckStores: s.checkStores,
 		}
+		s.dayEnd.KeepZone = s.reports.KeepZone
 	}
 	s.messages.Terms = s.gateway.Terms
 	s.messages.EditNotices = map[string]func(context.Context, string, func(messages.Notices) error) error{store.KindPayment: s.gateway.EditNotices, store.KindSettlement: s.books.EditNotices}
@@ -196,7 +196,8 @@ func (s *Service) signingKeys() (keys signing.Keys) {
 }
 
 // screen applies the merchant's settings and the risk rules to a balance payment.
-func (s *Service) screen(ctx context.Context, in api.Request, id string, history balance.Uses) (refusal string, _ error) {
+func (s *Service) screen(ctx context.Context, request core.Screen, history balance.Uses) (refusal string, _ error) {
+	in, id := request.Payment, request.ID
 	if applies, err := s.screensBalances(ctx); !applies {
 		return "", err
 	}
@@ -206,7 +207,9 @@ func (s *Service) screen(ctx context.Context, in api.Request, id string, history
 	}
 	merchant := settings.MerchantID(in.Merchant)
 	if in.Merchant == core.TransferMerchant {
-		return s.risk.ScreenBalance(ctx, c.Rules(), risk.FromBalance(in, merchant, s.store.Clock()), id, history)
+		transfer := risk.FromBalance(in, merchant, s.store.Clock())
+		transfer.Recipient = request.Recipient
+		return s.risk.ScreenBalance(ctx, c.Rules(), transfer, id, history)
 	}
 	if refusal, err := s.screenAlias(ctx, in.Merchant, in.OrderNo); refusal != "" || err != nil {
 		return refusal, err

@@ -38,6 +38,7 @@ func (s *Service) Run(ctx context.Context) {
 		loops.Go(func() { s.repeat(ctx, "checking the lists", s.checkListings) })
 		loops.Go(func() { s.repeat(ctx, "completing older data", (&upgrader{service: s}).step) })
 		loops.Go(func() { s.repeat(ctx, "day end", s.dayEnd.EndDueDay) })
+		loops.Go(func() { s.repeat(ctx, "storing the day's totals", s.closeYesterday) })
 	}
 	var waits map[string]backoff
 	for ticks := time.Tick(workerTick); ; {
@@ -53,6 +54,15 @@ func (s *Service) Run(ctx context.Context) {
 		}
 		s.participant.ReportJob("listing the open payments", err)
 	}
+}
+
+// closeYesterday waits for the data format that has reports.
+func (s *Service) closeYesterday(ctx context.Context) (time.Duration, error) {
+	started, isJoined := s.joinedAt()
+	if !isJoined || !s.audited.Load() {
+		return time.Minute, nil
+	}
+	return s.reports.CloseYesterday(ctx, started)
 }
 
 // repeat runs a step, which returns the pause before the next, until ctx ends.

@@ -17,6 +17,7 @@ import (
 	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
 	"github.com/lockstep-tx/lockstep/participants/internal/jsonapi"
 	"github.com/lockstep-tx/lockstep/participants/internal/outbox"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/accounting"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/core"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/listing"
 	"github.com/lockstep-tx/lockstep/participants/internal/recheck"
@@ -41,9 +42,9 @@ type Options struct {
 	Format format.Format
 	// Limit returns a problem if a merchant may get no further request to pay now. It may be nil.
 	Limit func(ctx context.Context, merchant string) error
-	// Screen returns the problem with which a new payment must be refused, or "". A repeat has the same id.
+	// Screen returns the problem with which a new payment must be refused, or "".
 	// It is called from data format 4 on.
-	Screen func(ctx context.Context, in payment.Request, id string, uses Uses) (refusal string, _ error)
+	Screen func(ctx context.Context, in core.Screen, uses Uses) (refusal string, _ error)
 	// LimitRefund returns a problem if a payment may not get a new refund. It may be nil.
 	LimitRefund func(context.Context, *payment.Payment, payment.RefundRequest) error
 	// CheckClose returns a problem if money is on its way to a buyer from outside this service. It may be nil.
@@ -52,6 +53,10 @@ type Options struct {
 	CheckName func(merchant string) error
 	// CheckReserve returns a problem if a channel payment has the order number for something else. It may be nil.
 	CheckReserve func(ctx context.Context, merchant, orderNo string) error
+	// BindTransferKey returns a problem if a buyer has used an idempotency key with another number. It may be nil.
+	BindTransferKey func(ctx context.Context, buyer, key, number string) error
+	// RecordStatus adds a change of a buyer's status to the audit trail, once for each ID. It may be nil.
+	RecordStatus func(context.Context, accounting.Action) error
 	// SenderOf names the author of a request. It may be nil.
 	SenderOf func(*http.Request) string
 	// CheckEveryPosting is replicated.Table.CheckEveryPosting.

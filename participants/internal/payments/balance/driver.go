@@ -127,7 +127,7 @@ func (p *pass) screen(ctx context.Context, action core.Screen) (denied string, _
 	if prefetched, found := p.view[history.id]; found {
 		history.prefetched = &prefetched
 	}
-	return p.service.options.Screen(ctx, action.Payment, action.ID, history)
+	return p.service.options.Screen(ctx, action, history)
 }
 
 func (p *pass) lookUp(ctx context.Context, action core.LookUp) (core.Answer, error) {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"net/http"
 	"slices"
 	"strings"
 
@@ -53,11 +54,19 @@ const maxReasonBytes = 200
 
 // serveAuthored records the request's sender with the money that it moves.
 func (s *Service) serveAuthored(ctx context.Context, reason string, intent core.Intent) error {
-	if reason = strings.TrimSpace(reason); reason != "" && barrier.CheckID("reason", reason, maxReasonBytes) != nil {
-		return core.InvalidProblem("reason", "it must have at most %d bytes of UTF-8, without control characters", maxReasonBytes)
+	reason = strings.TrimSpace(reason)
+	if err := checkReason(reason); err != nil {
+		return err
 	}
 	_, err := serve[any](ctx, s, "", core.Authored(intent, s.senderOf(ctx), reason))
 	return err
+}
+
+func checkReason(reason string) error {
+	if reason != "" && barrier.CheckID("reason", reason, maxReasonBytes) != nil {
+		return core.InvalidProblem("reason", "it must have at most %d bytes of UTF-8, without control characters", maxReasonBytes)
+	}
+	return nil
 }
 
 type openRequest struct {
@@ -139,6 +148,12 @@ func (s *Service) transfer(ctx context.Context, in transferRequest) (any, error)
 	case money.CheckCurrency(in.Currency) != nil:
 		return nil, core.InvalidProblem("currency", money.CurrencyWanted)
 	}
+	if err := checkReason(strings.TrimSpace(in.Reason)); err != nil {
+		return nil, err
+	}
+	if err := s.bindKey(ctx, in); err != nil {
+		return nil, err
+	}
 	err = s.serveAuthored(ctx, in.Reason, core.Withdrawal{
 		Account: target{core.KindBuyer, in.From}.account(), To: in.To, Number: in.TransferNo, Amount: in.Amount, Currency: in.Currency, Risk: in.Risk,
 	})
@@ -148,33 +163,11 @@ func (s *Service) transfer(ctx context.Context, in transferRequest) (any, error)
 	return in, err
 }
 
-type statusRequest struct {
-	target
-	Status string `json:"status"`
-}
-
-func (s *Service) setStatus(ctx context.Context, in statusRequest) (any, error) {
-	if err := in.check(core.KindBuyer); err != nil {
-		return nil, err
+// bindKey refuses an Idempotency-Key that the sender has used for another transfer.
+func (s *Service) bindKey(ctx context.Context, in transferRequest) error {
+	r, isRequest := ctx.Value(requestKey{}).(*http.Request)
+	if !isRequest || r.Header.Get("Idempotency-Key") == "" || s.options.BindTransferKey == nil {
+		return nil
 	}
-	if !slices.Contains([]string{core.StatusOpen, core.StatusFrozen, core.StatusClosed}, in.Status) {
-		return nil, core.InvalidProblem("status", "it must be open, frozen or closed")
-	}
-	if in.Status == core.StatusClosed && s.options.CheckClose != nil {
-		if err := s.options.CheckClose(ctx, in.ID); err != nil {
-			return nil, err
-		}
-	}
-	s.log.Info("a buyer's status is being set", "buyer", in.ID, "status", in.Status, "by", s.senderOf(ctx))
-	return handle(ctx, s, "", func(ctx context.Context, p *pass) (any, error) {
-		buyer, err := p.read(ctx, core.AccountID(core.KindBuyer, "", in.ID))
-		if err != nil {
-			return nil, err
-		}
-		// A hold may belong to a payment that was already answered.
-		if in.Status == core.StatusClosed && s.mayHaveAnsweredEarly() && buyer.Available() == 0 && buyer.Holds > 0 {
-			return nil, core.ErrBusy
-		}
-		return run[any](ctx, p, core.SetStatus{Buyer: in.ID, Status: in.Status})
-	})
+	return s.options.BindTransferKey(ctx, in.From, r.Header.Get("Idempotency-Key"), in.TransferNo)
 }

@@ -77,6 +77,11 @@ func itemsOf(id string, a core.Account) (items []listing.Item) {
 		if t.Author != nil {
 			items = append(items, listing.ItemOf(id, actionOf(t)))
 		}
+		if t.Author != nil && t.To != "" {
+			received := listing.ItemOf(id, actionOf(t))
+			received.Name, received.Class, received.Buyer = received.Name+"-in", listing.Received, t.To
+			items = append(items, received)
+		}
 	}
 	for _, e := range a.Entries() {
 		m := listing.Movement{ID: e.ID, Type: "payment", Amount: -e.Amount, Currency: e.Currency, Merchant: e.Merchant, Payment: e.Payment, OrderNo: e.OrderNo}

@@ -9,15 +9,17 @@ import (
 
 // This file sums this region's accounts for the platform's book.
 
-// Holdings returns the sum of the buyers' balances by currency, and the debts that it includes.
-func (s *Service) Holdings(ctx context.Context) (balances, debts map[string]int64, _ error) {
+// Holdings returns the sum of the buyers' balances by currency, the debts that it includes, and the number of buyers.
+func (s *Service) Holdings(ctx context.Context) (balances, debts map[string]int64, buyers int, err error) {
 	balances, debts = map[string]int64{}, map[string]int64{}
-	return balances, debts, s.scan(ctx, "kind = ?", []any{core.KindBuyer}, func(_ string, a core.Account) {
+	err = s.scan(ctx, "kind = ?", []any{core.KindBuyer}, func(_ string, a core.Account) {
+		buyers++
 		if opened, has := a.Opening(), a.Available()+a.Held; opened != nil {
 			balances[opened.Currency] += has
 			debts[opened.Currency] += max(0, -has)
 		}
 	})
+	return balances, debts, buyers, err
 }
 
 // Unposted sums the opening balances, deposits and withdrawals that have no author, by currency.

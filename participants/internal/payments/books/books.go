@@ -125,3 +125,6 @@ func (s *Keeper) Totals(ctx context.Context, merchant string) (Totals, error) {
 	held, holdsErr := holdsOf(head, a.Counters)
 	return Totals{head.LastCycle, accounting.Counters(a.Counters).Balances(), a.Counters[counterIncome], held.first(), held, a.Pending > 0}, cmp.Or(err, holdsErr)
 }
+
+// EntriesIn counts the entries in a stored book's batches.
+func EntriesIn(book store.Account) int64 { return book.Counters[counterEntries] }

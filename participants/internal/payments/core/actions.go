@@ -15,8 +15,8 @@ type Read struct{ IDs []string }
 // Screen applies the risk rules. Its answer is Screened.
 type Screen struct {
 	Payment payment.Request
-	// ID is the same for every repeat of the payment.
-	ID string
+	// ID is the same for every repeat of the payment. Recipient is empty unless it is a transfer.
+	ID, Recipient string
 }
 
 // LookUp asks the coordinator for a transaction, and starts nothing. Its answer is Found, NotFound or InDoubt.

@@ -88,7 +88,7 @@ func (r *Request) judge() Action {
 		return r.await(Screening, Screen{Payment: *t.Pay, ID: Digest(t.Operation)})
 	}
 	if obstacle == nil && t.Withdraw != nil && t.Withdraw.To != "" && !hasOpenTry {
-		return r.await(Screening, Screen{Payment: t.Withdraw.asPayment(), ID: Digest(t.Operation)})
+		return r.await(Screening, Screen{Payment: t.Withdraw.asPayment(), ID: Digest(t.Operation), Recipient: t.Withdraw.To})
 	}
 	return r.admitted(obstacle)
 }

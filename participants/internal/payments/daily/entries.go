@@ -72,7 +72,7 @@ type eachRow func(ctx context.Context, visit func(row) error) error
 
 // GetEntries serves GET /reports/{day}/entries. It writes the rows as it reads them.
 func (s *Reporter) GetEntries(r *http.Request) (any, error) {
-	c, day, err := s.requested(r, "format", "type")
+	_, day, err := s.requested(r, "format", "type")
 	if err != nil {
 		return nil, err
 	}
@@ -84,8 +84,8 @@ func (s *Reporter) GetEntries(r *http.Request) (any, error) {
 		return nil, problem.Invalid("type", "it must be one of: %s", strings.Join(entryTypes, ", "))
 	}
 	each := eachRow(func(ctx context.Context, visit func(row) error) error {
-		return s.eachEntry(ctx, day, func(e accounting.Entry) (err error) {
-			for _, r := range rowsOf(e, c.Location()) {
+		return s.eachEntry(ctx, day.span, func(e accounting.Entry) (err error) {
+			for _, r := range rowsOf(e, day.zone) {
 				if err == nil && cmp.Or(wanted, r.Type) == r.Type {
 					err = visit(r)
 				}
@@ -119,7 +119,7 @@ func (s *Reporter) eachEntry(ctx context.Context, day span, visit func(accountin
 		return fmt.Errorf("read the authors of the payouts and refunds: %w", err)
 	}
 	return s.Store.Scan(ctx, "kind IN (?, ?, ?) AND updated_ms >= ?", []any{store.KindPayment, store.KindBatch, store.KindSettlement, fromMS}, func(id string, a store.Account) error {
-		entries, err := entriesOf(id, a, map[string]int64{})
+		entries, _, err := entriesOf(id, a, map[string]int64{})
 		for _, e := range entries {
 			e.Author = cmp.Or(e.Author, authors[step{id: e.ID}], authors[step{e.Payment, e.RefundNo}])
 			e.Merchant = cmp.Or(names[e.Merchant], e.Merchant)

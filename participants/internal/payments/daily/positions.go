@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/accounting"
-	"github.com/lockstep-tx/lockstep/participants/internal/payments/settings"
 )
 
 // This file finds who owes the platform money at the end of a day. It does no I/O.
@@ -37,66 +36,94 @@ func (p party) compare(other party) int {
 }
 
 type positions struct {
-	zone                *settings.Settings
+	zone                *time.Location
 	channels, merchants map[party]int64
 	// collected has each channel's receipts by day.
 	collected map[party]map[string]int64
 }
 
-func newPositions(zone *settings.Settings) *positions {
+func newPositions(zone *time.Location) *positions {
 	return &positions{zone: zone, channels: map[party]int64{}, merchants: map[party]int64{}, collected: map[party]map[string]int64{}}
 }
 
-func (p *positions) add(e accounting.Entry) {
-	for _, l := range e.Legs {
+func (p *positions) addMerchant(book string, legs []accounting.Leg, times int64) {
+	for _, l := range legs {
 		if l.Account == accounting.Merchant {
-			p.merchants[party{e.Merchant, l.Currency}] += l.Amount
+			p.merchants[party{book, l.Currency}] += times * l.Amount
 		}
-		name, isChannel := strings.CutPrefix(l.Account, "channel:")
-		if !isChannel {
-			continue
-		}
-		channel := party{name, l.Currency}
-		p.channels[channel] -= l.Amount
-		if p.collected[channel] == nil {
-			p.collected[channel] = map[string]int64{}
-		}
-		p.collected[channel][p.zone.Day(time.UnixMilli(e.ReportedMS()))] += max(0, -l.Amount)
 	}
 }
 
-func (p *positions) receivables() []Receivable {
-	all := []Receivable{}
-	for _, channel := range slices.SortedFunc(maps.Keys(p.channels), party.compare) {
-		r := Receivable{Channel: channel.name, Currency: channel.currency, Amount: p.channels[channel]}
-		uncovered := r.Amount
-		for _, day := range slices.Backward(slices.Sorted(maps.Keys(p.collected[channel]))) {
-			if uncovered > 0 {
-				r.Since = day
-			}
-			uncovered -= p.collected[channel][day]
+func (p *positions) addChannels(e accounting.Entry) {
+	for _, l := range e.Legs {
+		if name, isChannel := strings.CutPrefix(l.Account, "channel:"); isChannel {
+			p.collect(party{name, l.Currency}, time.UnixMilli(e.ReportedMS()).In(p.zone).Format(time.DateOnly), -l.Amount)
 		}
-		if r.Amount != 0 {
-			all = append(all, r)
+	}
+}
+
+func (p *positions) collect(channel party, day string, amount int64) {
+	p.channels[channel] += amount
+	if p.collected[channel] == nil {
+		p.collected[channel] = map[string]int64{}
+	}
+	p.collected[channel][day] += max(0, amount)
+}
+
+// startFrom takes the result of unremitted.
+func (p *positions) startFrom(parts []Receivable) {
+	for _, r := range parts {
+		p.collect(party{r.Channel, r.Currency}, r.Since, r.Amount)
+	}
+}
+
+// maxUnremittedDays is how many of a channel's oldest days are stored. The last one includes the later ones.
+const maxUnremittedDays = 10
+
+// unremitted splits what each channel owes by day, oldest first.
+func (p *positions) unremitted() (all []Receivable) {
+	for _, channel := range slices.SortedFunc(maps.Keys(p.channels), party.compare) {
+		var parts []Receivable
+		left := p.channels[channel]
+		for _, day := range slices.Backward(slices.Sorted(maps.Keys(p.collected[channel]))) {
+			if amount := min(left, p.collected[channel][day]); amount > 0 {
+				parts = append(parts, Receivable{channel.name, channel.currency, amount, day})
+				left -= amount
+			}
+		}
+		if left != 0 {
+			parts = append(parts, Receivable{Channel: channel.name, Currency: channel.currency, Amount: left})
+		}
+		slices.Reverse(parts)
+		for i, part := range parts {
+			if i < maxUnremittedDays {
+				all = append(all, part)
+			} else {
+				all[len(all)-1].Amount += part.Amount
+			}
 		}
 	}
 	return all
 }
 
-// debtors merges a merchant's two ids. A payment has its own, and a settlement has the alias.
-func (p *positions) debtors() []Debtor {
-	balances, names := map[party]int64{}, map[string]string{}
-	for merchant, n := range p.merchants {
-		id := settings.MerchantID(merchant.name)
-		balances[party{id, merchant.currency}] += n
-		if id != merchant.name {
-			names[id] = merchant.name
+func (p *positions) receivables() []Receivable {
+	all := []Receivable{}
+	for _, part := range p.unremitted() {
+		if last := len(all) - 1; last >= 0 && all[last].Channel == part.Channel && all[last].Currency == part.Currency {
+			all[last].Amount += part.Amount
+		} else {
+			all = append(all, part)
 		}
 	}
+	return all
+}
+
+// debtors names the merchants by their books.
+func (p *positions) debtors() []Debtor {
 	all := []Debtor{}
-	for _, merchant := range slices.SortedFunc(maps.Keys(balances), party.compare) {
-		if balances[merchant] < 0 {
-			all = append(all, Debtor{cmp.Or(names[merchant.name], merchant.name), merchant.currency, -balances[merchant]})
+	for _, merchant := range slices.SortedFunc(maps.Keys(p.merchants), party.compare) {
+		if p.merchants[merchant] < 0 {
+			all = append(all, Debtor{merchant.name, merchant.currency, -p.merchants[merchant]})
 		}
 	}
 	return all

@@ -45,11 +45,15 @@ func (s *Reporter) GetReport(r *http.Request) (any, error) {
 	if format != "json" && format != "csv" && format != "html" {
 		return nil, problem.Invalid("format", "it must be json, csv or html")
 	}
-	c, day, err := s.requested(r, "format")
+	check := cmp.Or(r.URL.Query().Get("check"), "false")
+	if check != "true" && check != "false" {
+		return nil, problem.Invalid("check", "it must be true or false")
+	}
+	c, day, err := s.requested(r, "format", "check")
 	if err != nil {
 		return nil, err
 	}
-	report, err := s.report(r.Context(), c, day)
+	report, err := s.report(r.Context(), c, day, check == "true")
 	if err != nil || format == "json" {
 		return report, err
 	}

@@ -88,15 +88,19 @@ func (s span) has(ms int64) bool { return s.fromMS <= ms && ms < s.beforeMS }
 // sheets are by currency.
 type sheets map[string]*Sheet
 
+func (all sheets) of(currency string) *Sheet {
+	if all[currency] == nil {
+		all[currency] = &Sheet{Currency: currency, Movements: []*Movement{}}
+	}
+	return all[currency]
+}
+
 func (all sheets) add(day span, e accounting.Entry) {
 	if e.ReportedMS() >= day.beforeMS {
 		return
 	}
 	for i, l := range e.Legs {
-		if all[l.Currency] == nil {
-			all[l.Currency] = &Sheet{Currency: l.Currency, Movements: []*Movement{}}
-		}
-		sheet := all[l.Currency]
+		sheet := all.of(l.Currency)
 		sheet.Closing.add(l)
 		if !day.has(e.ReportedMS()) {
 			sheet.Opening.add(l)

@@ -41,6 +41,8 @@ type Closer struct {
 	Started func() (_ time.Time, ok bool)
 	// CheckStores fails unless this region's databases are current. An outdated one would take a payment for missing.
 	CheckStores func(context.Context) error
+	// KeepZone is daily.Reporter.KeepZone.
+	KeepZone func(context.Context, *settings.Settings, time.Time) error
 }
 
 // Payments is the part of gateway.Service that day end uses.
@@ -145,6 +147,11 @@ func (s *Closer) endDay(ctx context.Context, c *settings.Settings, day time.Time
 	}
 	report := dayReport{Day: day.Format(time.DateOnly), Channels: map[string]reconciled{}}
 	report.Early = report.Day >= c.Day(s.Store.Now())
+	if !report.Early && s.KeepZone != nil {
+		if err := s.KeepZone(ctx, c, day); err != nil {
+			return nil, fmt.Errorf("store the day's zone: %w", err)
+		}
+	}
 	maps.Copy(report.Channels, done)
 	failure := s.reconcileAll(ctx, c, day, &report)
 	if !report.Early {

@@ -93,6 +93,8 @@ const (
 	// Audited is an Action. Routine is one that a busy platform has so often that it would hide the others.
 	Audited Class = 4
 	Routine Class = 5
+	// Received repeats a transfer's Action for its recipient. Only a list by buyer selects it.
+	Received Class = 6
 )
 
 // Methods and States are the values of a Payment. Their positions are stored, so append new ones.

@@ -409,6 +409,7 @@ paths:
       parameters:
         - {name: day, in: path, required: true, schema: {$ref: "#/components/schemas/Day"}}
         - $ref: "#/components/parameters/StatementFormat"
+        - {name: check, in: query, schema: {type: boolean}, description: "Read all postings and buyers, even in a large deployment."}
       responses:
         "200":
           description: The report.
@@ -1028,6 +1029,7 @@ components:
         notes: {type: array, items: {type: string}}
         receivables: {type: array, items: {$ref: "#/components/schemas/Receivable"}}
         debtors: {type: array, items: {$ref: "#/components/schemas/Debtor"}}
+        checked_at: {type: string, format: date-time, description: When all postings and buyers_now were read.}
         buyers_now: {type: array, items: {$ref: "#/components/schemas/Holding"}}
         actions: {type: array, items: {$ref: "#/components/schemas/AuditAction"}}
     ReportEntry:

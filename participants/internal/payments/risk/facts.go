@@ -34,6 +34,8 @@ type Payment struct {
 	ID string
 	// Merchant is the merchant's id as operators know it. PublicMerchant is its id in signed requests.
 	Merchant, PublicMerchant string
+	// Recipient is the buyer who receives a transfer.
+	Recipient string
 	// Items are the articles of a balance payment.
 	Items []inventory.Item
 	At    time.Time
@@ -54,13 +56,14 @@ var windows = map[string]time.Duration{"1m": time.Minute, "1h": time.Hour, "24h"
 // docs/reference/gateway.md lists them.
 func (f Facts) variables() map[string]any {
 	v := map[string]any{
-		"merchant": f.Merchant,
-		"method":   string(f.Method),
-		"currency": f.Currency,
-		"amount":   f.Amount,
-		"payer":    f.Payer,
-		"card":     f.CardToken,
-		"score":    *cmp.Or(f.Score, new(float64)),
+		"merchant":  f.Merchant,
+		"method":    string(f.Method),
+		"currency":  f.Currency,
+		"amount":    f.Amount,
+		"payer":     f.Payer,
+		"recipient": f.Recipient,
+		"card":      f.CardToken,
+		"score":     *cmp.Or(f.Score, new(float64)),
 	}
 	for field, value := range reflect.ValueOf(f.Risk).Fields() {
 		if name, _, _ := strings.Cut(field.Tag.Get("json"), ","); name != "challenge_passed" {

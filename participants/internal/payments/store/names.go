@@ -35,6 +35,10 @@ const (
 	// KindRefundLimit is a merchant's refund limit, and KindBank a statement of the bank or a part of one. Older releases ignore both.
 	KindRefundLimit = "refund-limit"
 	KindBank        = "bank-statement"
+	// KindClosing has an ended day's zone and totals. Older releases ignore it.
+	KindClosing = "closing"
+	// KindTransferKey has the number of the transfer for which an idempotency key was used. Older releases ignore it.
+	KindTransferKey = "transfer-key"
 )
 
 // SettingsAccount has the settings of the whole deployment.
