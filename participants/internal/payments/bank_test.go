@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/daily"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/refundlimit"
+	api "github.com/lockstep-tx/lockstep/participants/payment"
 )
 
 const bankLayout = `{channel: house-bank, source: {url: %q}, kind: bill, format: csv, amount: minor, currency: CNY, time: unix, zone: Asia/Shanghai, day_cut: "00:00",
@@ -149,4 +151,30 @@ func TestAPayoutLeavesWhatLaterRefundsNeedUnderALimit(t *testing.T) {
 	d.want(on("2", "refunds"), `{"refund_no":"open","amount":300}`, 202, "processing")
 	d.endDay(0, 200, "")
 	equal(t, "the payouts", d.paidOut(), 1980-500-300+100)
+}
+
+func TestACaseReturnsAPayoutOnceAndToItsOwnMerchant(t *testing.T) {
+	d := withSales(t, "1")
+	publish := d.withBank()
+	d.addMerchant("other", "")
+	d.endDay(0, 200, "")
+	d.today = 1
+	d.list(&troubledSale{id: d.want(pay, card("2", 3000, ""), 200, "paid").ID}, "SALE", 0, 3000)
+	publish(1, "shop:"+today+",-990", "shop:"+today+",990", "shop:"+today+",990")
+	d.endDay(1, 200, "")
+	for _, step := range []struct {
+		merchant string
+		status   int
+	}{{"other", 400}, {"shop", 200}, {"shop", 422}} {
+		body := jsonBody{"type": "returned_payout", "merchant": step.merchant, "case": d.bankCases("short 990")["short 990"], "amount": 990}
+		equal(t, "the return to "+step.merchant, d.adjust(body), step.status)
+	}
+}
+
+func TestALostPaymentsReservationStopsNoSettlement(t *testing.T) {
+	d := withSales(t, "1")
+	d.private("POST /merchants/shop/refund-limit", `{"max_debt":0,"reason":"r"}`, 200, "")
+	must(t, d.refundLimits.Admit(t.Context(), "shop", refundlimit.Refund{Payment: api.PaymentID("shop", "lost"), Number: "r", Amount: 5, Currency: "CNY"}))
+	d.endDay(0, 200, `"settled":true`)
+	equal(t, "the payouts", d.paidOut(), 990)
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/accounting"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/gateway"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/problem"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/refundlimit"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/settings"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/store"
@@ -46,6 +47,9 @@ func (s *Service) findRefund(ctx context.Context, r refundlimit.Refund) (exists,
 			if made.RefundNo == r.Number {
 				return true, made.State != api.Processing, err
 			}
+		}
+		if problem.IsNotFound(err) { // A failover has lost the payment.
+			return false, false, nil
 		}
 		return false, false, err
 	}

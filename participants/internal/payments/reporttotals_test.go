@@ -59,6 +59,9 @@ func TestAStoredDayHidesNoFaultOfTheBooks(t *testing.T) {
 	d.endDay(0, 200, "")
 	d.storeTotals()
 	d.alter("gateway", `UPDATE gateway_record SET state = replace(state, '"balance|fees|CNY":10', '"balance|fees|CNY":11')`)
+	d.reports.Pause = func() { d.want(pay, card(fmt.Sprint(d.clockMS.Add(1)), 1, ""), 200, "paid") }
+	d.private("GET /reports/"+dayNumbered(1), "", 200, "account fees of shop differs")
+	d.reports.Pause = func() {}
 	for _, report := range []string{dayNumbered(1), today + "?check=true", today} {
 		d.private("GET /reports/"+report, "", 200, "account fees of shop differs from its postings by 0.01")
 	}
@@ -75,6 +78,10 @@ func TestAFaultOfTheBuyersStaysInTheReportsUntilItIsRepaired(t *testing.T) {
 	d.clockMS.Add((24 * time.Hour).Milliseconds())
 	_, err := d.closeYesterday(t.Context())
 	must(t, err)
+	d.reports.Pause = func() { d.private("POST /accounts", fmt.Sprintf(`{"kind":"buyer","id":"b%d","balance":1}`, d.clockMS.Add(1)), 204, "") }
+	_, err = d.closeYesterday(t.Context())
+	must(t, err)
+	d.reports.Pause = func() {}
 	for day := 1; day <= 2; day++ {
 		d.private("GET /reports/"+dayNumbered(day), "", 200, `"balanced":false`)
 	}

@@ -197,3 +197,15 @@ func TestASaleThatItsStatementTakesBackIsNeitherPaidOutNorRefunded(t *testing.T)
 	d.endDay(0, 200, "")
 	d.openCases()
 }
+
+func TestAnAnnouncedChargebackWaitsForItsLineAfterALateSale(t *testing.T) {
+	d := withSales(t, "1")
+	d.lines[0].day = 1
+	d.list(d.sales[0], "CHARGEBACK", 2, -1000)
+	d.endDay(0, 200, "")
+	d.private(postAdjustment, chargeback("a", "1", -1000), 200, "")
+	for day := 1; day <= 2; day++ {
+		d.endDay(day, 200, "")
+		d.openCases()
+	}
+}

@@ -3,6 +3,7 @@ package adjust
 import (
 	"context"
 	"slices"
+	"strings"
 
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/accounting"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/books"
@@ -48,6 +49,11 @@ func planBankCase(p *plan, in *request, f *recon.Finding) error {
 	}
 	if _, currency := gateway.CorrectionOf(f); in.Currency == "" {
 		in.Currency = currency
+	}
+	merchant, cycle, _ := strings.Cut(f.Key, ":")
+	isAboutPayout := problem.CheckDay("cycle", cycle) == nil
+	if isAboutPayout && in.Merchant != "" && settings.MerchantID(in.Merchant) != merchant {
+		return problem.Invalid("merchant", "the case is about the payout %s", f.Key)
 	}
 	p.channelNo = f.Key
 	return gateway.CheckCorrection(f, in.Amount, in.Currency)

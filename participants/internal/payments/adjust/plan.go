@@ -113,7 +113,8 @@ func (s *Service) planCase(ctx context.Context, p *plan, in *request) (*recon.Fi
 }
 
 func (s *Service) planPayment(ctx context.Context, p *plan, in request, f *recon.Finding) error {
-	adjusted, err := s.Payments.PrepareAdjustment(ctx, in.Payment, p.record.ID, in.Channel, in.Amount, in.Fee, f)
+	change := gateway.AdjustmentRequest{ID: p.record.ID, Channel: in.Channel, Amount: in.Amount, Fee: in.Fee, IsChargeback: in.Type == typeChargeback}
+	adjusted, err := s.Payments.PrepareAdjustment(ctx, in.Payment, change, f)
 	if err != nil {
 		return err
 	}

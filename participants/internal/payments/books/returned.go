@@ -14,7 +14,7 @@ import (
 const returnableSettlements = 100
 
 // ReturnPayout counts a returned payout in its posting. A negative amount undoes one.
-// Unless a statement of the bank lists the amount, it must be that of a payout which has not come back yet.
+// The amount must be that of a payout which has not come back yet. Only a statement of the bank can show an amount that no payout has.
 func (d *Draft) ReturnPayout(ctx context.Context, posting accounting.Counters, currency string, amount int64, isListed bool) error {
 	counter := fmt.Sprintf("returned|%s|%d", currency, max(amount, -amount))
 	returned := d.ledger.account.Counters[counter]
@@ -25,9 +25,6 @@ func (d *Draft) ReturnPayout(ctx context.Context, posting accounting.Counters, c
 	posting[counter] = 1
 	if paidOut := d.Balances(accounting.Payouts)[currency]; amount > paidOut {
 		return problem.Refused("adjustment_exceeds_payment", "amount", "the merchant was paid %d, in minor units of %s", paidOut, currency)
-	}
-	if isListed {
-		return nil
 	}
 	recent, err := d.keeper.ListSettlements(ctx, d.ledger.id, "", returnableSettlements)
 	if err != nil {
@@ -41,7 +38,7 @@ func (d *Draft) ReturnPayout(ctx context.Context, posting accounting.Counters, c
 			}
 		}
 	}
-	if paid <= returned {
+	if isPartial := isListed && paid == 0; paid <= returned && !isPartial {
 		return problem.Refused("adjustment_exceeds_payment", "amount",
 			"no recent payout has this amount, or it has come back already; give a payout's amount, or the case of a bank statement that lists this one")
 	}

@@ -115,24 +115,36 @@ func (s closings) update(ctx context.Context, day *businessDay, edit func(*closi
 
 // isFinal reports whether a reading's totals may be stored.
 func (r *reading) isFinal(now time.Time) bool {
-	return r.Balanced && !r.mayLackEntries && r.day.beforeMS <= now.Add(-closingDelay).UnixMilli()
+	isCleared := r.Checked || !r.day.own.HasFault
+	return r.Balanced && isCleared && !r.mayLackEntries && r.day.beforeMS <= now.Add(-closingDelay).UnixMilli()
 }
 
 // record stores what a reading of all postings has found.
-func (s closings) record(ctx context.Context, c *settings.Settings, r *reading) (err error) {
+func (s closings) record(ctx context.Context, c *settings.Settings, r *reading) error {
 	if r.isFinal(s.Store.Now()) {
 		return s.save(ctx, c, r)
 	}
 	if r.Balanced {
 		return nil
 	}
-	day := r.day
-	if day.beforeMS > s.Store.Now().UnixMilli() {
-		if day, err = s.find(ctx, c, day.date.AddDate(0, 0, -1)); err != nil {
-			return err
-		}
+	mark := func(stored *closing) { stored.Totals, stored.HasFault = nil, true }
+	yesterday, err := s.yesterday(ctx, c)
+	if err != nil {
+		return err
 	}
-	return s.update(ctx, day, func(stored *closing) { stored.Totals, stored.HasFault = nil, true })
+	if r.day.name < yesterday.name {
+		err = s.update(ctx, r.day, mark)
+	}
+	return cmp.Or(err, s.update(ctx, yesterday, mark)) // The current day's report starts from it.
+}
+
+// yesterday returns the last day that has been over for closingDelay.
+func (s closings) yesterday(ctx context.Context, c *settings.Settings) (*businessDay, error) {
+	today, err := time.Parse(time.DateOnly, c.Day(s.Store.Now().Add(-closingDelay)))
+	if err != nil {
+		return nil, err
+	}
+	return s.find(ctx, c, today.AddDate(0, 0, -1))
 }
 
 // save also reads the days before again while their stored totals lack an entry, which a failed region may return late.
@@ -172,9 +184,10 @@ func (s *Reporter) KeepZone(ctx context.Context, c *settings.Settings, date time
 	return s.closings().update(ctx, day, func(*closing) {})
 }
 
-// CloseYesterday stores the totals of the last day in the home of the settings. It returns the pause before the next check.
+// CloseYesterday stores the totals of the last day in the home of the settings, until they are checked.
+// It returns the pause before the next check.
 func (s *Reporter) CloseYesterday(ctx context.Context, started time.Time) (time.Duration, error) {
-	const tick, afterReading = time.Minute, 30 * time.Minute
+	const tick, afterReading = time.Minute, time.Hour
 	if _, isHome, err := s.Store.Local(ctx, store.SettingsAccount); err != nil || !isHome {
 		return tick, err
 	}
@@ -182,14 +195,12 @@ func (s *Reporter) CloseYesterday(ctx context.Context, started time.Time) (time.
 	if err != nil {
 		return tick, err
 	}
-	today := c.Day(s.Store.Now().Add(-closingDelay))
-	date, err := time.Parse(time.DateOnly, today)
-	if err != nil || today <= c.Day(started) {
+	day, err := s.closings().yesterday(ctx, c)
+	if err != nil || day.name < c.Day(started) {
 		return tick, err
 	}
-	day, err := s.closings().find(ctx, c, date.AddDate(0, 0, -1))
-	if err != nil || day.own.Totals != nil {
-		return tick, err
+	if day.own.Totals != nil && day.own.Totals.Checked {
+		return tick, nil
 	}
 	if err := s.CheckStores(ctx); err != nil {
 		return tick, err

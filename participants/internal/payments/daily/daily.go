@@ -162,7 +162,7 @@ func (s *Reporter) fromClosing(ctx context.Context, day *businessDay) (r *Report
 		r = &day.own.Totals.Report
 	case day.base.Totals != nil:
 		since, err := s.readTwice(ctx, day, &day.base)
-		if err != nil || !since.Balanced { // The stored totals may lack a late entry.
+		if err != nil || !since.Balanced || since.owing.lacksDays() { // The stored totals may lack a late entry.
 			return nil, err
 		}
 		r = &since.Report

@@ -40,6 +40,8 @@ type positions struct {
 	channels, merchants map[party]int64
 	// collected has each channel's receipts by day.
 	collected map[party]map[string]int64
+	// stored has the days of startFrom.
+	stored map[party][]string
 }
 
 func newPositions(zone *time.Location) *positions {
@@ -72,9 +74,19 @@ func (p *positions) collect(channel party, day string, amount int64) {
 
 // startFrom takes the result of unremitted.
 func (p *positions) startFrom(parts []Receivable) {
+	p.stored = map[party][]string{}
 	for _, r := range parts {
-		p.collect(party{r.Channel, r.Currency}, r.Since, r.Amount)
+		channel := party{r.Channel, r.Currency}
+		p.collect(channel, r.Since, r.Amount)
+		p.stored[channel] = append(p.stored[channel], r.Since)
 	}
+}
+
+// lacksDays reports whether a channel has remitted up to the stored day that includes the later ones.
+func (p *positions) lacksDays() bool {
+	return slices.ContainsFunc(p.receivables(), func(r Receivable) bool {
+		return slices.Index(p.stored[party{r.Channel, r.Currency}], r.Since) == maxUnremittedDays-1
+	})
 }
 
 // maxUnremittedDays is how many of a channel's oldest days are stored. The last one includes the later ones.

@@ -176,9 +176,17 @@ func (r *reading) finish() {
 		differences.Add(r.posted[book], -1)
 		for _, l := range differences.Legs() {
 			text := "the books' account " + l.Account + " of " + cmp.Or(book, "all merchants") + " differs from its postings"
-			r.faultUnlessZero(l.Amount, l.Currency, text, fmt.Sprint(r.counted[book], r.posted[book]))
+			r.faultUnlessZero(l.Amount, l.Currency, text, r.stateOf(book))
 		}
 	}
+}
+
+// stateOf is empty with a base. Any payment changes the sum of the books, and a fault there only causes a reading of all postings.
+func (r *reading) stateOf(book string) string {
+	if r.base != nil {
+		return ""
+	}
+	return fmt.Sprint(r.counted[book], r.posted[book])
 }
 
 func (r *reading) faultUnlessZero(difference int64, currency, text, state string) {

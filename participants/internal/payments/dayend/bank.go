@@ -98,6 +98,10 @@ func (b *bankComparison) refresh(ctx context.Context, last time.Time) (failures 
 }
 
 func (b *bankComparison) match(ctx context.Context, result *reconciled) error {
+	open, err := b.listCases(ctx, b.Bank.Channel, "", false, -1) // A case that opens later may be about a statement that is not read here.
+	if err != nil {
+		return fmt.Errorf("read the open cases: %w", err)
+	}
 	from := b.today.AddDate(0, 0, -matchedDays)
 	heads, err := b.statements().stored(ctx, from, b.today)
 	if err != nil {
@@ -130,7 +134,7 @@ func (b *bankComparison) match(ctx context.Context, result *reconciled) error {
 			findings = append(findings, b.finding(recon.Long, t, "in the books but not in the bank's statements"))
 		}
 	}
-	return b.storeFindings(ctx, findings, result)
+	return b.storeFindings(ctx, findings, open, result)
 }
 
 // postings returns the payouts, the recorded movements, and the deposits and withdrawals that some line names. The oldest is first.
@@ -190,15 +194,11 @@ func (b *bankComparison) finding(class recon.Class, t history.Transfer, text str
 	return f
 }
 
-func (b *bankComparison) storeFindings(ctx context.Context, findings []recon.Finding, result *reconciled) error {
+func (b *bankComparison) storeFindings(ctx context.Context, findings, open []recon.Finding, result *reconciled) error {
 	oldest := b.today.AddDate(0, 0, -judgedDays).Format("20060102")
 	findings = slices.DeleteFunc(findings, func(f recon.Finding) bool { return f.Day < oldest })
 	if len(findings) > maxCasesPerDay {
 		return fmt.Errorf("there are more than %d differences; check the statements and their mapping", maxCasesPerDay)
-	}
-	open, err := b.listCases(ctx, b.Bank.Channel, "", false, -1)
-	if err != nil {
-		return fmt.Errorf("read the open cases: %w", err)
 	}
 	standing := map[string]bool{}
 	for _, f := range findings {

@@ -35,9 +35,16 @@ type Adjusted struct {
 	Branches []client.Branch
 }
 
+// AdjustmentRequest is what an operator posts for a payment.
+type AdjustmentRequest struct {
+	ID, Channel  string
+	Amount, Fee  int64
+	IsChargeback bool
+}
+
 // PrepareAdjustment commits nothing. f is the case that the adjustment ends, or nil.
 // The change replaces the version that was checked, so a concurrent refund or correction either precedes it or sees it.
-func (s *Service) PrepareAdjustment(ctx context.Context, paymentID, id, channelName string, amount, fee int64, f *dayend.Finding) (*Adjusted, error) {
+func (s *Service) PrepareAdjustment(ctx context.Context, paymentID string, in AdjustmentRequest, f *dayend.Finding) (*Adjusted, error) {
 	account := PaymentAccount(paymentID)
 	if account == "" {
 		return nil, problem.Invalid("payment", "it must be the id of a channel payment; refund a balance payment, or adjust its merchant")
@@ -46,30 +53,30 @@ func (s *Service) PrepareAdjustment(ctx context.Context, paymentID, id, channelN
 	if err != nil || p == nil {
 		return nil, cmp.Or(err, problem.NotFound("payment", paymentID))
 	}
-	made := adjustedAmount{ID: id, Amount: amount, Fee: fee, Attempt: p.collecting().OrderID}
+	made := adjustedAmount{ID: in.ID, Amount: in.Amount, Fee: in.Fee, Attempt: p.collecting().OrderID}
 	for _, a := range p.Attempts {
-		if a.Channel == channelName && p.collecting().Channel != channelName {
+		if a.Channel == in.Channel && p.collecting().Channel != in.Channel {
 			made.Attempt = a.OrderID
 		}
 	}
-	var purpose history.Purpose
+	purpose := history.Purpose{IsChargeback: in.IsChargeback}
 	var isListed bool
 	if f != nil {
 		made.Attempt = cmp.Or(p.RowOf(f).order, made.Attempt)
-		purpose, isListed, err = p.admitCase(f, amount)
+		purpose, isListed, err = p.admitCase(f, in.Amount)
 	}
-	if err := cmp.Or(err, p.admitAdjustment(amount, isListed), p.admitFee(fee)); err != nil {
+	if err := cmp.Or(err, p.admitAdjustment(in.Amount, isListed), p.admitFee(in.Fee)); err != nil {
 		return nil, err
 	}
 	result := &Adjusted{Merchant: p.Merchant, OrderNo: p.Request.OrderNo, Buyer: p.Request.TopUp, RefundableBefore: p.refundable(), Adjustment: accounting.Adjustment{
-		Account: accounting.Merchant, Currency: p.Request.Currency, Amount: amount, Terms: p.Terms, Returned: p.returned(),
+		Account: accounting.Merchant, Currency: p.Request.Currency, Amount: in.Amount, Terms: p.Terms, Returned: p.returned(),
 	}}
 	if result.Buyer != "" {
 		result.Account = accounting.Buyers
 	}
 	before := p.stake()
 	p.Adjusted = append(p.Adjusted, made)
-	p.history.SetPurpose(id, purpose)
+	p.history.SetPurpose(in.ID, purpose)
 	p.mayOverdraw = true
 	result.Channel = p.attemptNumbered(made.Attempt).Channel
 	result.RefundableAfter = p.refundable()

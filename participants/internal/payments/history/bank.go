@@ -24,8 +24,11 @@ type Transfer struct {
 	IsOptional bool `json:"-"`
 }
 
-// matchesWithin is how far apart a line and a posting may be that only their amounts connect.
-const matchesWithin = 15 * 24 * time.Hour
+const (
+	day = 24 * time.Hour
+	// matchesWithin is how far apart a line and a posting may be that only their amounts connect.
+	matchesWithin = 15 * day
+)
 
 // MatchBank returns the lines and the postings that have no counterpart. Each one matches once.
 //
@@ -49,10 +52,12 @@ func MatchBank(lines, postings []Transfer) (unposted, unlisted []Transfer) {
 	lines, postings = withoutPairs(lines, postings, byReference, func(line, _ Transfer) bool { return line.Reference != "" })
 	postings = slices.DeleteFunc(postings, func(t Transfer) bool { return t.IsOptional })
 
-	lines, postings = withoutPairs(lines, postings, byAmount, func(line, posting Transfer) bool {
-		namesAnother := isOurs[direction{line.Reference, line.Amount > 0}] // Such as a payout that the bank has sent twice.
-		return !namesAnother && line.apartFrom(posting) <= matchesWithin
-	})
+	for apart := day; apart <= matchesWithin; apart += day { // The nearest first, so that a regular amount keeps its own line.
+		lines, postings = withoutPairs(lines, postings, byAmount, func(line, posting Transfer) bool {
+			namesAnother := isOurs[direction{line.Reference, line.Amount > 0}] // Such as a payout that the bank has sent twice.
+			return !namesAnother && line.apartFrom(posting) <= apart
+		})
+	}
 	return lines, withoutUndone(postings)
 }
 

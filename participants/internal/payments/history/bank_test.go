@@ -5,6 +5,10 @@ import "testing"
 func TestTheBanksLinesMatchOnlyTheirOwnPostings(t *testing.T) {
 	payout := Transfer{Reference: "a", Amount: -10, Party: "a"}
 	other := Transfer{Reference: "b", Amount: -10, Party: "b"}
+	onDay := func(n int64) Transfer { return Transfer{Amount: 10, AtMS: n * day.Milliseconds()} }
+	if unposted, _ := MatchBank([]Transfer{onDay(0), onDay(7)}, []Transfer{onDay(6)}); len(unposted) != 1 || unposted[0] != onDay(0) {
+		t.Errorf("a weekly amount has left %v, want the line whose posting is too old", unposted)
+	}
 	for name, c := range map[string]struct {
 		lines, postings    []Transfer
 		unposted, unlisted int

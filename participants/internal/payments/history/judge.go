@@ -1,6 +1,7 @@
 package history
 
 import (
+	"maps"
 	"slices"
 
 	recon "github.com/lockstep-tx/lockstep/region/reconcile/dayend"
@@ -57,13 +58,16 @@ func Judge(p Payment) (v Verdict) {
 		}
 		switch {
 		case !isKnown, purpose.IsUnjudged && !p.Covers(purpose.Place, purpose.Class): // Its line is not recorded either.
-		case purpose == Purpose{}:
+		case purpose.Class == "":
 			withoutCase = append(withoutCase, a)
 		default:
 			forCases = append(forCases, adjusted{purpose, a.Amount})
 		}
 	}
 	left, unlisted := v.assign(lessAssigned(differences, forCases), withoutCase)
+	maps.DeleteFunc(v.Assigned, func(id string, assigned Purpose) bool { // Its own line may still come, also after a late sale's.
+		return p.Purposes[id].IsChargeback && IsAboutRow(assigned.Class)
+	})
 	for _, d := range withoutOffsetting(withNetDispute(left, differences, unlisted)) {
 		if slices.Contains(p.Closed, d.Fingerprint()) {
 			v.Closed = append(v.Closed, d)

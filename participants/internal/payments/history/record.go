@@ -38,12 +38,14 @@ type Line struct {
 	AtMS     int64  `json:"m"`
 }
 
-// Purpose is the case for which an adjustment was posted. It is zero if there was none.
+// Purpose is the case for which an adjustment was posted. Class is empty if there was none.
 type Purpose struct {
 	Place
 	Class recon.Class `json:"t,omitempty"`
 	// IsUnjudged means that Judge did not find that case. An older release did, or the comparison of a single statement.
 	IsUnjudged bool `json:"o,omitempty"`
+	// IsChargeback marks one without a case.
+	IsChargeback bool `json:"b,omitempty"`
 }
 
 // Record is what is stored about a payment's statements. Its zero value is empty.

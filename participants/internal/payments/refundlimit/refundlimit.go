@@ -81,6 +81,9 @@ func (g *Guard) Admit(ctx context.Context, merchant string, r Refund) error {
 			return problem.Unavailable("the merchant has %d open refunds, and its refund limit allows no more", maxReserved)
 		}
 		if left := room[r.Currency] + *l.MaxDebt; r.Amount > left {
+			if isMade, _, err := g.Find(ctx, r); err != nil || isMade { // A copy of this request has lowered the balance.
+				return err
+			}
 			return problem.Refused("refund_limit", "amount", "the merchant's balance and refund limit cover %d more, in minor units of %s", max(0, left), r.Currency)
 		}
 		l.Reserved = append(l.Reserved, reservation{r, g.Store.Clock()})
@@ -154,6 +157,9 @@ func (g *Guard) Post(r *http.Request, merchant string) (any, error) {
 			return nil
 		}
 		l.MaxDebt = in.MaxDebt
+		if in.Remove {
+			l.Reserved = nil
+		}
 		return &accounting.Action{Type: "refund_limit.changed", Author: author, Merchant: merchant, Old: accounting.Values{"max_debt": before}, New: accounting.Values{"max_debt": in.MaxDebt}}
 	})
 	return limit{MaxDebt: l.MaxDebt}, err
