@@ -189,7 +189,7 @@ func TestADifferenceIsNotAdjustedBesideAnotherPosting(t *testing.T) {
 
 	f.losing(map[string]loss{"cheap refund": responseLost})
 	f.want(on("1", "refunds"), `{"refund_no":"open","amount":50}`, 202, "processing")
-	_, err := f.gateway.PrepareAdjustment(t.Context(), id, "d", "cheap", -50, 0, &recon.Finding{Channel: "cheap", Key: id + "p1/" + id + "r2"})
+	_, err := f.gateway.PrepareAdjustment(t.Context(), id, gateway.AdjustmentRequest{ID: "d", Channel: "cheap", Amount: -50}, &recon.Finding{Channel: "cheap", Key: id + "p1/" + id + "r2"})
 	equal(t, fmt.Sprint("the case of an open refund gets ", err), strings.Contains(fmt.Sprint(err), "/resolve"), true)
 }
 

@@ -78,7 +78,9 @@ func TestAFaultOfTheBuyersStaysInTheReportsUntilItIsRepaired(t *testing.T) {
 	d.clockMS.Add((24 * time.Hour).Milliseconds())
 	_, err := d.closeYesterday(t.Context())
 	must(t, err)
-	d.reports.Pause = func() { d.private("POST /accounts", fmt.Sprintf(`{"kind":"buyer","id":"b%d","balance":1}`, d.clockMS.Add(1)), 204, "") }
+	d.reports.Pause = func() {
+		d.private("POST /accounts", fmt.Sprintf(`{"kind":"buyer","id":"b%d","balance":1}`, d.clockMS.Add(1)), 204, "")
+	}
 	_, err = d.closeYesterday(t.Context())
 	must(t, err)
 	d.reports.Pause = func() {}
