@@ -79,6 +79,7 @@ func TestAFaultOfTheBuyersStaysInTheReportsUntilItIsRepaired(t *testing.T) {
 	_, err := d.closeYesterday(t.Context())
 	must(t, err)
 	d.reports.Pause = func() {
+		d.step()
 		d.private("POST /accounts", fmt.Sprintf(`{"kind":"buyer","id":"b%d","balance":1}`, d.clockMS.Add(1)), 204, "")
 	}
 	_, err = d.closeYesterday(t.Context())
