@@ -3,8 +3,10 @@ package main
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/chaos/internal/bench"
@@ -22,6 +24,9 @@ const (
 func (s *historyCase) dailyReports(ctx context.Context) error {
 	client := bench.NewHTTP(nil)
 	defer client.CloseIdleConnections()
+	if err := s.awaitOpening(ctx, client); err != nil {
+		return err
+	}
 	var settings struct{ Zone string }
 	if err := s.getFromEast(ctx, client, "/settings", &settings); err != nil {
 		return err
@@ -52,6 +57,20 @@ func (s *historyCase) dailyReports(ctx context.Context) error {
 	}
 	fmt.Printf("the daily reading of everything: %.1f s; the report of an ended day: %.1f ms; of the current day: %.1f ms\n", first.Seconds(), 1000*s.ended.Seconds(), 1000*s.current.Seconds())
 	return nil
+}
+
+// awaitOpening returns when the books have the buyers' money of the history, which the service sums after its first start.
+func (s *historyCase) awaitOpening(ctx context.Context, client bench.HTTP) error {
+	return bench.Await(ctx, time.Second, func() error {
+		var trail struct{ Actions []struct{ Type string } }
+		if err := s.getFromEast(ctx, client, "/audit?routine=false", &trail); err != nil {
+			return err
+		}
+		if !slices.Contains(trail.Actions, struct{ Type string }{"books.opened"}) {
+			return errors.New("the opening balance is not posted")
+		}
+		return nil
+	})
 }
 
 // timeReport returns the median time of a balanced report.
