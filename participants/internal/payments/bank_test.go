@@ -64,6 +64,9 @@ func TestTheBooksFollowTheBank(t *testing.T) {
 	d.today = 1
 	d.list(&troubledSale{id: d.want(pay, card("3", 1000, ""), 200, "paid").ID}, "SALE", 0, 1000)
 	equal(t, "the remittance", d.adjust(jsonBody{"type": "remittance", "channel": "cheap", "currency": "CNY", "amount": 1500}), 200)
+	for _, amount := range []int{9000, -9000} {
+		equal(t, "a mistake and its undoing", d.adjust(jsonBody{"type": "remittance", "channel": "cheap", "currency": "CNY", "amount": amount}), 200)
+	}
 	equal(t, "what the channel owes", d.reportOf(1).Receivables, []daily.Receivable{{Channel: "cheap", Currency: "CNY", Amount: 1500, Since: today}})
 
 	publish(0, "interest,3")
@@ -117,6 +120,7 @@ func TestARefundLimitBoundsTheDebtThatARepaymentEnds(t *testing.T) {
 	debtors := d.reportOf(1).Debtors
 	equal(t, "the merchants in debt", len(debtors), 1)
 	equal(t, "more than the debt", d.adjust(jsonBody{"type": "repayment", "merchant": "shop", "amount": 10000}), 422)
+	equal(t, "undoing none", d.adjust(jsonBody{"type": "repayment", "merchant": "shop", "amount": -1}), 422)
 	equal(t, "a repayment", d.adjust(jsonBody{"type": "repayment", "merchant": "shop", "amount": 300}), 200)
 	equal(t, "the debt", d.reportOf(1).Debtors, []daily.Debtor{{Merchant: "shop", Currency: "CNY", Debt: debtors[0].Debt - 300}})
 }
@@ -137,7 +141,7 @@ func TestAPayoutComesBackOnce(t *testing.T) {
 	d.today = 1
 	d.list(&troubledSale{id: d.want(pay, card("2", 3000, ""), 200, "paid").ID}, "SALE", 0, 3000)
 	d.endDay(1, 200, "")
-	for _, step := range [][2]int{{1990, 422}, {990, 200}, {990, 422}, {-990, 200}, {990, 200}} {
+	for _, step := range [][2]int{{1990, 422}, {-990, 422}, {990, 200}, {990, 422}, {-990, 200}, {990, 200}} {
 		equal(t, fmt.Sprint("the return of ", step[0]), d.adjust(jsonBody{"type": "returned_payout", "merchant": "shop", "amount": step[0]}), step[1])
 	}
 }
@@ -177,4 +181,21 @@ func TestALostPaymentsReservationStopsNoSettlement(t *testing.T) {
 	must(t, d.refundLimits.Admit(t.Context(), "shop", refundlimit.Refund{Payment: api.PaymentID("shop", "lost"), Number: "r", Amount: 5, Currency: "CNY"}))
 	d.endDay(0, 200, `"settled":true`)
 	equal(t, "the payouts", d.paidOut(), 990)
+}
+
+func TestAPayoutWithAnotherAmountAtTheBankDiffersOnlyByTheRest(t *testing.T) {
+	d := withSales(t, "1")
+	publish := d.withBank()
+	d.endDay(0, 200, "")
+	d.step()
+	d.private("POST /accounts/deposits", `{"kind":"buyer","id":"ann","deposit_no":"d","amount":50}`, 204, "")
+	d.dailyReport()
+	publish(0)
+	publish(1, "shop:"+today+",-999")
+	d.endDay(1, 200, "")
+	report := d.reportOf(1).Bank[0]
+	equal(t, "the books, and the bank", []int64{report.Books, report.Balance}, []int64{50 - 990, -999})
+	d.private("GET /reports/"+dayNumbered(1)+"?format=html", "", 200, "balance should be")
+	equal(t, "the rest", d.adjust(jsonBody{"type": "returned_payout", "merchant": "shop", "case": d.bankCases("amount -9")["amount -9"], "amount": -9}), 200)
+	d.bankCases()
 }

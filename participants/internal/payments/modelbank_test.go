@@ -3,6 +3,7 @@ package payments
 import (
 	"fmt"
 	"net/http"
+	"strconv"
 	"strings"
 )
 
@@ -28,6 +29,20 @@ func (b *troubledBank) publishYesterday(isReissue bool) {
 	} else {
 		b.publish(b.today-1, lines...)
 	}
+}
+
+// requireExplained compares yesterday's report with the lines up to then.
+func (b *troubledBank) requireExplained() {
+	var balance int64
+	for day := range b.today {
+		for _, line := range b.lines[day] {
+			_, text, _ := strings.Cut(line, ",")
+			amount, err := strconv.ParseInt(text, 10, 64)
+			must(b.t, err)
+			balance += amount
+		}
+	}
+	equal(b.t, "the bank's balance in the report", b.reportOf(b.today - 1).Bank[0].Balance, balance)
 }
 
 // sendPayout follows the settlement of yesterday.

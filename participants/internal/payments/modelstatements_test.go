@@ -162,6 +162,7 @@ func (d *troubledDays) endYesterday() {
 	}
 	d.bank.publishYesterday(true)
 	d.private("POST /day-end", body, 200, `"settled":true`)
+	d.bank.requireExplained()
 	d.bank.sendPayout(d.today < modelDays)
 	d.bank.workOnCases(false)
 	d.tryRefunds()

@@ -170,12 +170,13 @@ func (s *Service) wire(ctx context.Context, index store.Index) (err error) {
 	if s.Balances != nil {
 		s.refundLimits = &refundlimit.Guard{Store: s.store, Owed: s.owedTo, Find: s.findRefund}
 		s.gateway.LimitRefund = s.refundLimits.Admit
+		s.books.Withholding = s.dayEnd.Withholding
 		s.books.PayoutLimits = s.refundLimits.PayoutLimits
 		s.books.Comparisons = s.dayEnd.Comparisons
 		s.adjustments = &adjust.Service{Store: s.store, Settings: s.Settings, Books: s.books, Payments: s.gateway, Balances: s.Balances, Cases: s.dayEnd, Merchant: s.storedMerchant}
 		s.reports = &daily.Reporter{
 			Store: s.store, Settings: s.Settings, Holdings: s.Balances.Holdings, Backlog: s.books.Backlog,
-			Actions: s.actionsBetween, Unreconciled: s.dayEnd.Unreconciled, CheckStores: s.checkStores,
+			Actions: s.actionsBetween, Unreconciled: s.dayEnd.Unreconciled, BankItems: s.dayEnd.BankItems, CheckStores: s.checkStores,
 		}
 		s.dayEnd.KeepZone = s.reports.KeepZone
 	}

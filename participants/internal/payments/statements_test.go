@@ -1,8 +1,12 @@
 package payments
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -11,6 +15,8 @@ import (
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/gateway"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/history"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/store"
+	"github.com/lockstep-tx/lockstep/region/reconcile/channelfile"
+	recon "github.com/lockstep-tx/lockstep/region/reconcile/dayend"
 )
 
 // withSales returns a channel that lists each order on its first day, with 1000.
@@ -208,4 +214,69 @@ func TestAnAnnouncedChargebackWaitsForItsLineAfterALateSale(t *testing.T) {
 		d.endDay(day, 200, "")
 		d.openCases()
 	}
+}
+
+func TestARevisedLineOfAnUnknownOrderHasItsCorrectionAndIsWithheld(t *testing.T) {
+	d := withSales(t, "1")
+	line := d.list(&troubledSale{id: "unknown"}, "SALE", 0, 6600)
+	compare := func(want ...string) map[string]string {
+		d.clockMS.Store(max(d.clockMS.Load(), firstMorning.AddDate(0, 0, 1).UnixMilli()) + 1)
+		d.private("POST /day-end", `{"day":"`+today+`","settle":false}`, 200, "")
+		return d.bankCases(want...)
+	}
+	short := compare("short 6600")["short 6600"]
+	equal(t, "a mistyped fee", d.adjust(jsonBody{"case": short, "merchant": "shop", "amount": 6600, "fee": 66000}), 422)
+	equal(t, "the credit", d.adjust(jsonBody{"case": short, "merchant": "shop", "amount": 6600}), 200)
+	line.amount = 660
+	revised := compare("revised -5940")["revised -5940"]
+	d.endDay(0, 200, "")
+	equal(t, "the payouts", d.paidOut(), 990+660)
+	equal(t, "a mistyped correction", d.adjust(jsonBody{"case": revised, "amount": 59400}), 422)
+	equal(t, "the correction", d.adjust(jsonBody{"case": revised, "amount": -5940}), 200)
+	compare()
+	d.list(line.sale, "SALE", 1, 660)
+	d.endDay(1, 200, "")
+	d.lines = d.lines[:1]
+	compare("duplicate 660", "revised -660")
+}
+
+func TestARepeatedDisputeIsADuplicateAndEachCaseEndsItself(t *testing.T) {
+	d := withSales(t, "1")
+	d.list(d.sales[0], "CHARGEBACK", 0, -100)
+	d.list(d.sales[0], "CHARGEBACK", 0, -100)
+	d.endDay(0, 200, "")
+	for left := 2; left > 0; left-- {
+		last := slices.MaxFunc(d.cases(), func(a, b listedCase) int { return cmp.Compare(a.ordinal(d), b.ordinal(d)) })
+		for _, status := range []int{200, 409} {
+			equal(t, "the adjustment", d.adjust(jsonBody{"case": last.ID, "amount": -100}), status)
+		}
+	}
+	d.bill = func(name, _ string) (channel.File, error) {
+		d.lines = d.lines[len(d.lines)-1:]
+		file, err := d.statement(name, today)
+		file.Name = strings.ReplaceAll(dayNumbered(1), "-", "") + ".csv"
+		return file, err
+	}
+	d.endDay(1, 200, "")
+	d.openCases("duplicate 1")
+}
+
+// ordinal is 1 for the second dispute of the first sale.
+func (c listedCase) ordinal(d *troubledDays) int {
+	if c.ID == gateway.CaseID(&recon.Finding{Channel: "cheap", Day: strings.ReplaceAll(today, "-", ""), Class: recon.Dispute, Key: d.sales[0].id + "p1", Line: -1}) {
+		return 1
+	}
+	return 0
+}
+
+func TestAChangedZoneOfTheStatementsKeepsTheConfirmedSales(t *testing.T) {
+	d := withSales(t, "1")
+	d.endDay(0, 200, "")
+	path := filepath.Join(t.TempDir(), "mapping.yaml")
+	must(t, os.WriteFile(path, []byte(strings.Replace(modelLayout, "Asia/Shanghai", "Etc/GMT+12", 1)), 0o600))
+	var err error
+	d.Mappings["cheap"], err = channelfile.LoadMapping(path)
+	must(t, err)
+	d.private("POST /day-end", `{"day":"`+dayNumbered(-1)+`","settle":false}`, 200, "")
+	d.openCases()
 }

@@ -47,7 +47,7 @@ type Statement struct {
 type Limits struct {
 	IsHeld bool
 	// Withheld waits for open cases. It is by currency.
-	Withheld map[string]int64
+	Withheld Counters
 	// Most is nil unless the merchant has a refund limit.
 	Most func(currency string) int64
 }

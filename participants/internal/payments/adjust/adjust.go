@@ -117,6 +117,9 @@ func (s *Service) commit(ctx context.Context, in request, p *plan) (*adjustment,
 	if err != nil || max(line.Gross, -line.Gross) > accounting.MaxAmount {
 		return nil, problem.Invalid("amount", "at a rate of %s, it has more than 12 digits in %s", p.Terms.Rate, p.Terms.Currency)
 	}
+	if isListedSale := in.Case != "" && p.record.Payment == "" && line.Gross > 0; isListedSale && p.Fee > line.Gross {
+		return nil, problem.Refused("adjustment_exceeds_payment", "fee", "the fee exceeds the %d that the case credits, in minor units of %s", line.Gross, p.Terms.Currency)
+	}
 	book, err := s.Books.Draft(ctx, cmp.Or(p.record.Merchant, accounting.PlatformID))
 	if err != nil {
 		return nil, err

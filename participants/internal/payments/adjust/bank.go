@@ -84,7 +84,11 @@ func (s *Service) planBank(ctx context.Context, c *settings.Settings, p *plan, i
 // admitRepayment keeps a mistyped amount from being paid out. The commit replaces the book's version, so no other adjustment intervenes.
 func admitRepayment(in request, p *plan, book *books.Draft) error {
 	debt := max(0, -book.Balances(accounting.Merchant)[p.Currency])
-	if in.Type == typeRepayment && in.Amount > debt && in.Case == "" {
+	switch repaid := -book.Balances(accounting.Bank)[p.Currency]; {
+	case in.Type != typeRepayment || in.Case != "":
+	case in.Amount < -repaid:
+		return problem.Refused("adjustment_exceeds_payment", "amount", "the merchant has repaid %d, in minor units of %s, and no more can be undone", repaid, p.Currency)
+	case in.Amount > debt:
 		return problem.Refused("adjustment_exceeds_payment", "amount", "the merchant owes %d, in minor units of %s; more needs the case of a bank statement that lists it", debt, p.Currency)
 	}
 	return nil

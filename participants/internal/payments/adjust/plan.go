@@ -75,7 +75,7 @@ func atPar(account, currency string) accounting.Adjustment {
 // planCase completes the request from its case. A case about one of our payments adjusts that payment, whose version then keeps the
 // case from being booked or reversed as well.
 func (s *Service) planCase(ctx context.Context, p *plan, in *request) (*recon.Finding, error) {
-	f, change, err := s.Cases.PrepareAdjustment(ctx, in.Case, in.Number, p.record.Author)
+	f, change, err := s.Cases.PrepareAdjustment(ctx, in.Case, in.Number, in.Merchant, p.record.Author)
 	if err != nil {
 		return nil, err
 	}
@@ -95,7 +95,12 @@ func (s *Service) planCase(ctx context.Context, p *plan, in *request) (*recon.Fi
 	}
 	switch own, err := s.Payments.OwnPayment(ctx, "", gateway.PaymentOf(f)); {
 	case problem.IsNotFound(err):
-		in.Currency = cmp.Or(in.Currency, cmp.Or(f.Theirs, &recon.Row{}).Currency)
+		in.Currency = cmp.Or(in.Currency, cmp.Or(f.Theirs, f.Ours, &recon.Row{}).Currency)
+		in.Merchant = cmp.Or(in.Merchant, f.Merchant)
+		namesAnother := settings.MerchantID(in.Merchant) != settings.MerchantID(f.Merchant) || in.Payment != "" || in.Buyer != ""
+		if f.Merchant != "" && namesAnother {
+			return nil, problem.Invalid("case", "the line was posted to merchant %s; name that merchant or nothing", f.Merchant)
+		}
 		if err := gateway.CheckCorrection(f, in.Amount, in.Currency); err != nil {
 			return nil, err
 		}

@@ -13,13 +13,16 @@ import (
 // returnableSettlements is how many of a merchant's latest settlements are searched for the payout.
 const returnableSettlements = 100
 
-// ReturnPayout counts a returned payout in its posting. A negative amount undoes one.
+// ReturnPayout counts a returned payout in its posting. A negative amount undoes one, or is a payout that the bank has repeated.
 // The amount must be that of a payout which has not come back yet. Only a statement of the bank can show an amount that no payout has.
 func (d *Draft) ReturnPayout(ctx context.Context, posting accounting.Counters, currency string, amount int64, isListed bool) error {
 	counter := fmt.Sprintf("returned|%s|%d", currency, max(amount, -amount))
 	returned := d.ledger.account.Counters[counter]
 	if amount < 0 {
-		posting[counter] = -min(returned, 1)
+		if returned <= 0 && !isListed {
+			return problem.Refused("adjustment_exceeds_payment", "amount", "no returned payout has this amount; a further debit needs the case of a bank statement that lists it")
+		}
+		posting[counter] = -1
 		return nil
 	}
 	posting[counter] = 1

@@ -61,6 +61,8 @@ type SettlementRequest struct {
 
 	// bookedOnly leaves today's channel postings that are in no batch to the next cycle; see cut.go.
 	bookedOnly bool
+	// forCases is what is withheld beside the books' own counters, by merchant and currency.
+	forCases map[string]map[string]int64
 }
 
 // CheckTexts validates the waiver and the reason.
@@ -102,6 +104,11 @@ func (s *Keeper) SettleAll(ctx context.Context, in SettlementRequest) (none json
 	unbooked, err := s.bookCycle(ctx, c, in)
 	if err != nil {
 		return none, err
+	}
+	if c.RequireReconciliation && in.Waiver == "" && s.Withholding != nil {
+		if in.forCases, err = s.Withholding(ctx, c); err != nil {
+			return none, err
+		}
 	}
 	merchants := []string{in.Merchant}
 	if in.Merchant == "" {
@@ -247,7 +254,10 @@ func (s *Keeper) settle(ctx context.Context, merchant string, in SettlementReque
 		if compared.zone.RequireReconciliation && in.Waiver == "" {
 			withheld = open.WithheldUntil(cycle)
 		}
-		st.Statement, closing.Add = accounting.Settle(open, cycle, accounting.Limits{IsHeld: len(held) > 0, Withheld: withheld, Most: most})
+		limits := accounting.Limits{IsHeld: len(held) > 0, Withheld: accounting.Counters{}, Most: most}
+		limits.Withheld.Add(withheld, 1)
+		limits.Withheld.Add(in.forCases[merchant], 1)
+		st.Statement, closing.Add = accounting.Settle(open, cycle, limits)
 		if gaps, err = compared.check(ctx, st, open, cut); err != nil {
 			return err
 		}

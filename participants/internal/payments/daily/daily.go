@@ -17,6 +17,7 @@ import (
 	"github.com/lockstep-tx/lockstep/participants/internal/jsonapi"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/accounting"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/books"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/history"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/problem"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/settings"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/store"
@@ -34,6 +35,8 @@ type Reporter struct {
 	Actions func(ctx context.Context, fromMS, beforeMS int64) (_ []*accounting.Action, more bool, _ error)
 	// Unreconciled is dayend.Closer.Unreconciled.
 	Unreconciled func(ctx context.Context, c *settings.Settings, day string) ([]string, error)
+	// BankItems is dayend.Closer.BankItems.
+	BankItems func(ctx context.Context, day string) ([]history.BankItem, error)
 	// CheckStores fails unless this region's databases are current.
 	CheckStores func(context.Context) error
 	// Pause is nil except in tests. They may also lower LargeFrom, which replaces largeFrom unless it is 0.
@@ -60,6 +63,8 @@ type Report struct {
 	// Receivables and Debtors are those at the end of the day.
 	Receivables []Receivable `json:"receivables"`
 	Debtors     []Debtor     `json:"debtors"`
+	// Bank is empty unless the bank's statement of the day is compared.
+	Bank []BankBalance `json:"bank,omitempty"`
 	// Actions are the day's part of the audit trail, oldest first.
 	Actions []*accounting.Action `json:"actions"`
 }
@@ -123,6 +128,13 @@ func (s *Reporter) report(ctx context.Context, c *settings.Settings, day *busine
 			return nil, fmt.Errorf("read the name of merchant %s: %w", debtor.Merchant, err)
 		}
 		r.Debtors[i].Merchant = m.BalanceID(debtor.Merchant)
+	}
+	items, err := s.BankItems(ctx, day.name)
+	if err != nil {
+		return nil, fmt.Errorf("read the comparison with the bank: %w", err)
+	}
+	if items != nil {
+		r.Bank = bankBalances(r.Currencies, items)
 	}
 	r.CheckedAt = r.CheckedAt.In(day.zone)
 	r.noteIf(day.beforeMS > s.Store.Now().UnixMilli(), "the day has not ended")

@@ -58,7 +58,11 @@ func (p *positions) addMerchant(book string, legs []accounting.Leg, times int64)
 
 func (p *positions) addChannels(e accounting.Entry) {
 	for _, l := range e.Legs {
-		if name, isChannel := strings.CutPrefix(l.Account, "channel:"); isChannel {
+		name, isChannel := strings.CutPrefix(l.Account, "channel:")
+		switch {
+		case isChannel && e.Type == "bank.remittance": // Undoing one collects nothing new.
+			p.channels[party{name, l.Currency}] -= l.Amount
+		case isChannel:
 			p.collect(party{name, l.Currency}, time.UnixMilli(e.ReportedMS()).In(p.zone).Format(time.DateOnly), -l.Amount)
 		}
 	}
@@ -82,10 +86,11 @@ func (p *positions) startFrom(parts []Receivable) {
 	}
 }
 
-// lacksDays reports whether a channel has remitted up to the stored day that includes the later ones.
+// lacksDays reports whether a channel has remitted up to the stored day that includes the later ones,
+// or owes an earlier day again.
 func (p *positions) lacksDays() bool {
 	return slices.ContainsFunc(p.receivables(), func(r Receivable) bool {
-		return slices.Index(p.stored[party{r.Channel, r.Currency}], r.Since) == maxUnremittedDays-1
+		return r.Amount > 0 && r.Since == "" || slices.Index(p.stored[party{r.Channel, r.Currency}], r.Since) == maxUnremittedDays-1
 	})
 }
 

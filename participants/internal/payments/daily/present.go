@@ -84,6 +84,12 @@ func (r *Report) records() [][]string {
 			all = append(all, slices.Concat([]string{r.Day, "", kind, "", ""}, make([]string, len(amountColumns)), []string{text}))
 		}
 	}
+	for _, b := range r.Bank {
+		for _, item := range b.Items {
+			remark("bank_item", []string{strings.TrimSpace(item.Text + ": " + channelfile.Money(item.Amount, item.Currency) + " " + item.Day + " " + item.Reference)})
+		}
+		remark("bank_balance", []string{"the bank's balance should be " + channelfile.Money(b.Balance, b.Currency)})
+	}
 	for _, owed := range r.Receivables {
 		since := strings.TrimSuffix(" since "+owed.Since, " since ")
 		remark("receivable", []string{"channel " + owed.Channel + " owes " + channelfile.Money(owed.Amount, owed.Currency) + since})

@@ -24,6 +24,13 @@ type attempts struct {
 	IsIncomplete bool `json:"incomplete,omitempty"`
 	// ComparedMS is when the last one began that has, or 0. It covers no later payment.
 	ComparedMS int64 `json:"compared_ms,omitempty"`
+	// CutMS is the end of the statement's day in that comparison. The mapping's zone may change afterwards.
+	CutMS int64 `json:"cut_ms,omitempty"`
+}
+
+// hasCovered reports whether the statement's last comparison has included a time.
+func (all attempts) hasCovered(atMS int64) bool {
+	return all.CutMS-(24*time.Hour).Milliseconds() <= atMS && atMS < all.CutMS && atMS <= all.ComparedMS
 }
 
 func attemptsAccount(statement history.Statement) string {
@@ -67,7 +74,7 @@ func (a *attempt) beginChanges(ctx context.Context) error {
 
 // end returns the comparison's failure, or errOvertaken. A later comparison writes nothing about a payment that matches, so this one
 // may have recorded an outdated line after it.
-func (a *attempt) end(ctx context.Context, began time.Time, failure error) error {
+func (a *attempt) end(ctx context.Context, began, cut time.Time, failure error) error {
 	stored, err := store.Update(context.WithoutCancel(ctx), a.store, attemptsAccount(a.Statement), func(all *attempts) error {
 		isLatest := all.Last == a.number
 		all.IsRunning = all.IsRunning && !isLatest
@@ -75,7 +82,7 @@ func (a *attempt) end(ctx context.Context, began time.Time, failure error) error
 			all.IsIncomplete = failure != nil || !isLatest
 		}
 		if a.hasChanged && !all.IsIncomplete {
-			all.ComparedMS = began.UnixMilli()
+			all.ComparedMS, all.CutMS = began.UnixMilli(), cut.UnixMilli()
 		}
 		return nil
 	})

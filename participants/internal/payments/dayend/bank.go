@@ -35,6 +35,8 @@ type bankComparison struct {
 	settings *settings.Settings
 	began    time.Time
 	today    time.Time
+	// ended is the day whose Items are wanted, or empty.
+	ended string
 }
 
 func (s *Closer) newBankComparison(c *settings.Settings) (*bankComparison, error) {
@@ -50,6 +52,7 @@ func (s *Closer) compareBank(ctx context.Context, c *settings.Settings, day time
 	result := &reconciled{At: s.Store.Clock()}
 	b, err := s.newBankComparison(c)
 	if err == nil {
+		b.ended = day.Format(time.DateOnly)
 		err = b.refresh(ctx, day)
 		err = errors.Join(err, b.match(ctx, result))
 	}
@@ -123,6 +126,9 @@ func (b *bankComparison) match(ctx context.Context, result *reconciled) error {
 	if err != nil {
 		return fmt.Errorf("read the postings: %w", err)
 	}
+	if _, hasStatement := heads[b.ended]; hasStatement {
+		result.Items = history.BankItems(lines, postings, max(days[0], b.today.AddDate(0, 0, -judgedDays).Format(time.DateOnly)), b.ended)
+	}
 	unposted, unlisted := history.MatchBank(lines, postings)
 	result.Matched = int64(len(lines) - len(unposted))
 	var findings []recon.Finding
@@ -130,14 +136,15 @@ func (b *bankComparison) match(ctx context.Context, result *reconciled) error {
 		findings = append(findings, b.finding(recon.Short, t, "in the bank's statement but not in the books"))
 	}
 	for _, t := range unlisted {
-		if isOverdue := len(days) > listedWithin && days[0] <= t.Day && t.Day < days[len(days)-listedWithin]; isOverdue {
+		if isOverdue := len(days) > listedWithin && days[0] <= t.Day && t.Day < days[len(days)-listedWithin]; isOverdue && !t.IsOptional {
 			findings = append(findings, b.finding(recon.Long, t, "in the books but not in the bank's statements"))
 		}
 	}
 	return b.storeFindings(ctx, findings, open, result)
 }
 
-// postings returns the payouts, the recorded movements, and the deposits and withdrawals that some line names. The oldest is first.
+// postings returns the payouts, the recorded movements, and the deposits and withdrawals. Those that no line names are summed by day.
+// The oldest is first.
 func (b *bankComparison) postings(ctx context.Context, from time.Time, lines []history.Transfer) (all []history.Transfer, _ error) {
 	if err := b.Store.CatchUp(ctx, store.KindBook, 1); err != nil {
 		return nil, err
@@ -146,6 +153,7 @@ func (b *bankComparison) postings(ctx context.Context, from time.Time, lines []h
 	for _, l := range lines {
 		isNamed[l.Reference] = true
 	}
+	unnamed := map[history.Transfer]int64{}
 	add := func(e accounting.Entry) {
 		for _, l := range e.Legs {
 			t := history.Transfer{
@@ -154,7 +162,11 @@ func (b *bankComparison) postings(ctx context.Context, from time.Time, lines []h
 				Ends: e.Case, Party: fmt.Sprint(settings.MerchantID(e.Merchant), " ", e.Buyer, " ", e.Channel()),
 			}
 			t.Case = bankCaseID(recon.Long, t)
-			if movesBank := l.Account == accounting.Bank || l.Account == accounting.Payouts; movesBank && (!t.IsOptional || isNamed[t.Reference]) {
+			switch {
+			case l.Account != accounting.Bank && l.Account != accounting.Payouts:
+			case t.IsOptional && !isNamed[t.Reference]:
+				unnamed[history.Transfer{Currency: t.Currency, Day: t.Day, IsOptional: true}] += t.Amount
+			default:
 				all = append(all, t)
 			}
 		}
@@ -172,6 +184,10 @@ func (b *bankComparison) postings(ctx context.Context, from time.Time, lines []h
 		}
 		return err
 	})
+	for t, sum := range unnamed {
+		t.Amount = sum
+		all = append(all, t)
+	}
 	return all, err
 }
 
@@ -184,11 +200,17 @@ func (b *bankComparison) finding(class recon.Class, t history.Transfer, text str
 		ID: t.Case, Channel: b.Bank.Channel, Kind: channelfile.Bill,
 		Day: compactDay(t.Day), Class: class, Status: recon.StatusOpen, Key: t.Reference, Text: text + ": " + channelfile.Money(t.Amount, t.Currency),
 	}
-	row := &recon.Row{Key: t.Reference, Amount: max(t.Amount, -t.Amount), Outgoing: t.Amount < 0, Currency: t.Currency, State: channelfile.Paid, AtMS: t.AtMS}
-	if class == recon.Short {
-		f.Theirs = row
-	} else {
-		f.Ours = row
+	row := func(amount int64) *recon.Row {
+		return &recon.Row{Key: t.Reference, Amount: max(amount, -amount), Outgoing: amount < 0, Currency: t.Currency, State: channelfile.Paid, AtMS: t.AtMS}
+	}
+	switch {
+	case t.Posted != 0:
+		f.Class, f.Ours, f.Theirs = recon.AmountDiffers, row(t.Posted), row(t.Posted+t.Amount)
+		f.Text = fmt.Sprintf("ours %s, the bank's %s", channelfile.Money(t.Posted, t.Currency), channelfile.Money(t.Posted+t.Amount, t.Currency))
+	case class == recon.Short:
+		f.Theirs = row(t.Amount)
+	default:
+		f.Ours = row(t.Amount)
 	}
 	f.Correction, _ = gateway.CorrectionOf(&f)
 	return f

@@ -59,7 +59,7 @@ func (e earlierFacts) addTo(ctx context.Context, p *gateway.Payment) error {
 }
 
 func (e earlierFacts) addRow(ctx context.Context, p *gateway.Payment, row gateway.PaidRow) error {
-	day, err := e.statementDay(row)
+	day, err := e.statementDay(ctx, row)
 	place := history.Place{Statement: history.Statement{Channel: row.Channel, Day: compactDay(day)}, Key: row.Key}
 	record := p.History()
 	if err != nil || record.Knows(place, "") {
@@ -103,9 +103,23 @@ func (e earlierFacts) addRow(ctx context.Context, p *gateway.Payment, row gatewa
 	return nil
 }
 
-// statementDay returns the day of the statement that should list a row.
-func (e earlierFacts) statementDay(row gateway.PaidRow) (string, error) {
-	for day := time.UnixMilli(row.AtMS).UTC().AddDate(0, 0, -2); ; day = day.AddDate(0, 0, 1) {
+// statementDay returns the day of the statement that should list a row. A day that was compared keeps its rows.
+func (e earlierFacts) statementDay(ctx context.Context, row gateway.PaidRow) (string, error) {
+	first := time.UnixMilli(row.AtMS).UTC().AddDate(0, 0, -2)
+	accounts := make([]string, 4)
+	for n := range accounts {
+		accounts[n] = attemptsAccount(history.Statement{Channel: row.Channel, Day: first.AddDate(0, 0, n).Format("20060102")})
+	}
+	stored, err := e.Store.Read(ctx, accounts...)
+	if err != nil {
+		return "", err
+	}
+	for n, a := range stored {
+		if all, err := store.Decode[attempts](a); err != nil || all.hasCovered(row.AtMS) {
+			return first.AddDate(0, 0, n).Format(time.DateOnly), err
+		}
+	}
+	for day := first; ; day = day.AddDate(0, 0, 1) {
 		cut, err := e.cutOf(e.settings, row.Channel, day)
 		if err != nil || cut.UnixMilli() > row.AtMS {
 			return day.Format(time.DateOnly), err

@@ -83,7 +83,7 @@ func (f *lineFilter) finish(findings []recon.Finding) map[string]*history.Readin
 		switch {
 		case found.Ours != nil && found.Theirs == nil:
 			f.readingOf(payment).Missing = append(f.readingOf(payment).Missing, place)
-		case gateway.MovesNothing(&found): // Its line must not be booked.
+		case gateway.StandsAlone(&found): // The line has failed afterwards, so it must not be booked.
 			reading := f.readingOf(payment)
 			reading.Lines = slices.DeleteFunc(reading.Lines, func(l history.Line) bool { return l.Place == place && l.Class == "" })
 		case found.Class == recon.TakenBack:

@@ -10,8 +10,10 @@ import (
 	"strings"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/history"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/settings"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/store"
+	recon "github.com/lockstep-tx/lockstep/region/reconcile/dayend"
 )
 
 // countedCases limits the work of Progress.
@@ -46,11 +48,21 @@ func (s *Closer) Progress(ctx context.Context) (p Progress, _ error) {
 	return p, err
 }
 
+// BankItems is nil unless day end has compared the bank's statement of a day. It reads this region's database.
+func (s *Closer) BankItems(ctx context.Context, day string) ([]history.BankItem, error) {
+	stored, err := s.Store.LocalAll(ctx, []string{store.SharedAccount(store.KindDay, day), bankDayAccount(day)})
+	report, decodeErr := store.Decode[dayReport](stored[store.SharedAccount(store.KindDay, day)].State)
+	if isCompared := report.Bank != nil && report.Bank.Error == "" && stored[bankDayAccount(day)].State.Version > 0; !isCompared {
+		return nil, cmp.Or(err, decodeErr)
+	}
+	return append([]history.BankItem{}, report.Bank.Items...), nil
+}
+
 // Unreconciled describes why a day's postings may differ from the channels' statements. It reads this region's database.
 func (s *Closer) Unreconciled(ctx context.Context, c *settings.Settings, day string) (notes []string, _ error) {
 	stored, _, readErr := s.Store.Local(ctx, store.SharedAccount(store.KindDay, day))
 	report, decodeErr := store.Decode[dayReport](stored)
-	open, err := s.listCases(ctx, "", day, false, -1)
+	open, err := s.listCases(ctx, "", "", false, -1)
 	if err := cmp.Or(readErr, decodeErr, err); err != nil {
 		return nil, fmt.Errorf("read the comparison of %s: %w", day, err)
 	}
@@ -69,8 +81,8 @@ func (s *Closer) Unreconciled(ctx context.Context, c *settings.Settings, day str
 	if report.Warning != "" {
 		notes = append(notes, "day end has "+report.Warning)
 	}
-	if len(open) > 0 {
-		notes = append(notes, fmt.Sprintf("open differences with the statements: %d; see GET /day-end/cases?day=%s", len(open), day))
+	if open = slices.DeleteFunc(open, func(f recon.Finding) bool { return f.Day > compactDay(day) }); len(open) > 0 {
+		notes = append(notes, fmt.Sprintf("open differences with the statements: %d up to this day; see GET /day-end/cases", len(open)))
 	}
 	return notes, nil
 }

@@ -35,16 +35,22 @@ type reconciled struct {
 	// Error says why the day could not be compared. Waived means that an operator has closed the case about that.
 	Error  string `json:"error,omitempty"`
 	Waived bool   `json:"waived,omitempty"`
+	// Items lead from the books to the bank's balance at the end of the day. A channel has none.
+	Items []history.BankItem `json:"items,omitempty"`
 }
 
 // reconcile compares a channel's statement with the payments. used means that the channel had orders or refunds that day.
 func (s *Closer) reconcile(ctx context.Context, c *settings.Settings, name string, day time.Time, early, used bool) (result reconciled, err error) {
 	result.At = s.Store.Clock()
+	cut, err := s.cutOf(c, name, day)
+	if err != nil {
+		return result, err
+	}
 	current, err := s.beginAttempt(ctx, history.Statement{Channel: name, Day: day.Format("20060102")})
 	if err != nil {
 		return result, err
 	}
-	defer func() { err = current.end(ctx, result.At, err) }()
+	defer func() { err = current.end(ctx, result.At, cut, err) }()
 	found, err := s.compare(ctx, current.Statement, day, early, used)
 	if err != nil {
 		return result, err

@@ -1,12 +1,10 @@
 package dayend
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/gateway"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/history"
@@ -93,25 +91,27 @@ func (r *recording) noteCase(c *dayCase) { r.standing[c.ID] = c }
 
 // isJudged reports whether a payment's history decides a finding of this statement.
 func (r *recording) isJudged(f recon.Finding) bool {
-	return r.own[gateway.PaymentOf(&f)] && history.IsJudged(f.Class) && !gateway.MovesNothing(&f)
+	return r.own[gateway.PaymentOf(&f)] && history.IsJudged(f.Class) && !gateway.StandsAlone(&f)
 }
 
 func (r *recording) storeOtherFindings(ctx context.Context) error {
-	earlier, err := r.listCases(ctx, r.attempt.Channel, r.attempt.Day, true, -1)
+	all, err := r.listCases(ctx, r.attempt.Channel, "", true, -1)
 	if err != nil {
-		return fmt.Errorf("read the day's cases: %w", err)
+		return fmt.Errorf("read the channel's cases: %w", err)
 	}
-	earlier = slices.DeleteFunc(earlier, r.isJudged)
+	byKey := map[string][]recon.Finding{}
+	for _, f := range all {
+		byKey[f.Key] = append(byKey[f.Key], f)
+	}
+	earlier := slices.DeleteFunc(all, func(f recon.Finding) bool { return f.Day != r.attempt.Day || r.isJudged(f) })
 	findings := slices.DeleteFunc(slices.Clone(r.findings), func(f recon.Finding) bool {
 		isLateOrRepeated := f.Class == recon.TimeDiffers && r.own[gateway.PaymentOf(&f)] // The history knows which.
 		return r.isJudged(f) || isLateOrRepeated
 	})
 	isComplete := len(r.unreadable) == 0
-	if isComplete {
-		findings = append(findings, revisions(earlier, findings)...)
-	}
-	for _, f := range findings {
-		f.Channel, f.Day, f.Status = r.attempt.Channel, r.attempt.Day, recon.StatusOpen
+	for _, f := range lessAdjusted(r.attempt.Statement, earlier, findings, isComplete) {
+		markRepeat(&f, byKey[f.Key])
+		f.Status = recon.StatusOpen
 		f.Correction, _ = gateway.CorrectionOf(&f)
 		found := &dayCase{f}
 		if err := r.investigate(ctx, r.settings, found, r.early); err != nil {
@@ -131,21 +131,6 @@ func (r *recording) storeOtherFindings(ctx context.Context) error {
 		}
 	}
 	return nil
-}
-
-// revisions questions each adjusted case whose difference a later comparison no longer finds as it was.
-func revisions(cases, findings []recon.Finding) (all []recon.Finding) {
-	listed := func(f recon.Finding) int64 { return cmp.Or(f.Theirs, &recon.Row{}).Amount }
-	for _, c := range cases {
-		isSame := func(f recon.Finding) bool { return f.Class == c.Class && f.Key == c.Key && listed(f) == listed(c) }
-		if c.Class != history.Revised && strings.HasPrefix(c.Outcome, adjustedPrefix) && !slices.ContainsFunc(findings, isSame) {
-			all = append(all, recon.Finding{
-				Kind: c.Kind, Class: history.Revised, Key: c.Key, Line: c.Line,
-				Text: fmt.Sprintf("the difference of case %s has changed or is gone since it was %s; check the statement, and adjust again", c.ID, c.Outcome),
-			})
-		}
-	}
-	return all
 }
 
 // count adds the statement's cases to its result.

@@ -42,6 +42,9 @@ func (p *Payment) OpenCases() (all []dayend.Finding) {
 			ID: caseIDOf(d), Channel: d.Channel, Kind: channelfile.Business, Day: d.Day, Class: d.Class, Status: dayend.StatusOpen, Key: d.Key,
 			Text: p.describe(d), Merchant: cmp.Or(p.Claimant, p.Merchant), OrderNo: p.Request.OrderNo,
 		}
+		if !d.IsNet && p.history.HasEarlierCopy(d.Theirs) {
+			f.Class, f.Text = dayend.Duplicate, "an earlier statement has the same line, with the same time; close this case unless the channel has moved the money again"
+		}
 		if !d.IsEstimate {
 			f.Correction = d.Amount
 		}
@@ -110,7 +113,11 @@ func PlaceOf(f *dayend.Finding) history.Place {
 
 // UnjudgedPurpose returns that of an adjustment for a case that the payment's history did not show.
 func UnjudgedPurpose(f *dayend.Finding) history.Purpose {
-	return history.Purpose{Place: PlaceOf(f), Class: f.Class, IsUnjudged: true}
+	purpose := history.Purpose{Place: PlaceOf(f), Class: f.Class, IsUnjudged: true}
+	if StandsAlone(f) {
+		purpose.Class = dayend.Fee // No history has those lines.
+	}
+	return purpose
 }
 
 const outdatedCase = "a statement or a posting has ended this difference since the case was opened; see GET /day-end/cases"
@@ -123,12 +130,14 @@ func (p *Payment) isOutdated(f *dayend.Finding) bool {
 
 // Judges reports whether the payment's history decides a case. That includes each revised case with a Correction.
 func (p *Payment) Judges(f *dayend.Finding) bool {
-	return p.history.Covers(PlaceOf(f), f.Class) && !MovesNothing(f) || f.Class == history.Revised && f.Correction != 0
+	return !StandsAlone(f) && (p.history.Covers(PlaceOf(f), f.Class) || f.Class == history.Revised && f.Correction != 0)
 }
 
-// MovesNothing reports whether a finding is about a line that has failed afterwards, and for which nothing is posted.
-func MovesNothing(f *dayend.Finding) bool {
-	return f.Class == dayend.TakenBack && (f.Ours == nil || f.Ours.State != channelfile.Paid)
+// StandsAlone reports whether no history has a finding, although it has others of that class.
+// That is a line that has failed afterwards and for which nothing is posted, or the revision of a line such as a fee.
+func StandsAlone(f *dayend.Finding) bool {
+	isPosted := f.Ours != nil && f.Ours.State == channelfile.Paid
+	return f.Class == dayend.TakenBack && !isPosted || f.Class == history.Revised && isPosted
 }
 
 // CloseCase records that an operator accepts a case's difference. It reports false if that difference has changed.

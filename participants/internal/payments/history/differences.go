@@ -74,7 +74,7 @@ func (d Difference) Purpose() Purpose {
 	if d.IsNet {
 		return Purpose{}
 	}
-	return Purpose{Place: d.Place, Class: cmp.Or(d.cause, d.Class)}
+	return Purpose{Place: d.Place, Class: cmp.Or(d.cause, d.Class), Ordinal: d.Ordinal}
 }
 
 func (d Difference) isUnlistedSale() bool { return d.Class == recon.Long && d.Amount < 0 }

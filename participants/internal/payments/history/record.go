@@ -42,6 +42,8 @@ type Line struct {
 type Purpose struct {
 	Place
 	Class recon.Class `json:"t,omitempty"`
+	// Ordinal is that of its Difference.
+	Ordinal int `json:"n,omitempty"`
 	// IsUnjudged means that Judge did not find that case. An older release did, or the comparison of a single statement.
 	IsUnjudged bool `json:"o,omitempty"`
 	// IsChargeback marks one without a case.
@@ -128,6 +130,13 @@ func (r *Record) Covers(place Place, class recon.Class) bool {
 		return false
 	}
 	return r.Knows(place, lineClassOf(class))
+}
+
+// HasEarlierCopy reports whether an earlier statement has a dispute or similar line with the same amount and time. l may be nil.
+func (r *Record) HasEarlierCopy(l *Line) bool {
+	return l != nil && l.Class != "" && l.AtMS != 0 && slices.ContainsFunc(r.Lines, func(other Line) bool {
+		return other.Day < l.Day && other.subject() == l.subject() && other.Amount == l.Amount && other.AtMS == l.AtMS
+	})
 }
 
 // SetPurpose records why an adjustment was posted.

@@ -798,6 +798,7 @@ components:
         cases: {type: integer}
         error: {type: string, description: Why the statement could not be compared.}
         waived: {type: boolean, description: An operator has closed the case about that error.}
+        items: {type: array, items: {$ref: "#/components/schemas/BankItem"}}
         at: {$ref: "#/components/schemas/Time"}
     Case:
       type: object
@@ -910,6 +911,25 @@ components:
       type: object
       properties:
         max_debt: {$ref: "#/components/schemas/Amount"}
+    BankItem:
+      type: object
+      description: A difference between the books and the bank's statements. Its amount leads from the books to the bank.
+      required: [text, amount, currency]
+      properties:
+        day: {$ref: "#/components/schemas/Day"}
+        text: {type: string}
+        reference: {type: string}
+        amount: {$ref: "#/components/schemas/Amount"}
+        currency: {$ref: "#/components/schemas/Currency"}
+    BankBalance:
+      type: object
+      description: balance is what the bank should have at the end of the day, which is books plus the items.
+      required: [currency, books, items, balance]
+      properties:
+        currency: {$ref: "#/components/schemas/Currency"}
+        books: {$ref: "#/components/schemas/Amount"}
+        items: {type: array, items: {$ref: "#/components/schemas/BankItem"}}
+        balance: {$ref: "#/components/schemas/Amount"}
     Receivable:
       type: object
       description: What a channel has collected and not remitted. since is the day of the oldest payment in it.
@@ -1027,6 +1047,7 @@ components:
         unconfirmed: {type: array, items: {type: string}}
         faults: {type: array, items: {type: string}}
         notes: {type: array, items: {type: string}}
+        bank: {type: array, items: {$ref: "#/components/schemas/BankBalance"}}
         receivables: {type: array, items: {$ref: "#/components/schemas/Receivable"}}
         debtors: {type: array, items: {$ref: "#/components/schemas/Debtor"}}
         checked_at: {type: string, format: date-time, description: When all postings and buyers_now were read.}

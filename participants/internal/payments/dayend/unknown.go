@@ -1,0 +1,161 @@
+package dayend
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/accounting"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/gateway"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/history"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/settings"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/store"
+	"github.com/lockstep-tx/lockstep/region/reconcile/channelfile"
+	recon "github.com/lockstep-tx/lockstep/region/reconcile/dayend"
+)
+
+// This file judges the lines that belong to no payment, such as fees and unknown orders. Their adjusted cases are their history.
+
+func isAdjusted(c recon.Finding) bool { return strings.HasPrefix(c.Outcome, adjustedPrefix) }
+
+// postedLine is a line for which a case was adjusted.
+type postedLine struct {
+	recon.Finding
+	amount   int64
+	currency string
+	// isUnknown means that it was revised without an amount, as an older release does. It then stands for any line of its key.
+	isUnknown bool
+}
+
+// postedLines takes a statement's cases. An adjusted revision replaces the line that it has revised.
+func postedLines(cases []recon.Finding) (posted []postedLine) {
+	for _, c := range slices.SortedStableFunc(slices.Values(cases), func(a, b recon.Finding) int { return cmp.Compare(a.EndedMS, b.EndedMS) }) {
+		switch {
+		case !isAdjusted(c):
+		case c.Class != history.Revised:
+			amount, currency := gateway.CorrectionOf(&c)
+			posted = append(posted, postedLine{Finding: c, amount: amount, currency: currency})
+		case c.Ours == nil:
+			if i := slices.IndexFunc(posted, func(p postedLine) bool { return p.Key == c.Key && p.Line == c.Line }); i >= 0 {
+				posted[i].isUnknown = true
+			}
+		default:
+			if i := slices.IndexFunc(posted, func(p postedLine) bool { return p.Key == c.Key && p.amount == c.Ours.Signed() }); i >= 0 {
+				posted = slices.Delete(posted, i, i+1)
+			}
+			if c.Theirs != nil {
+				posted = append(posted, postedLine{Finding: c, amount: c.Theirs.Signed(), currency: c.Theirs.Currency})
+			}
+		}
+	}
+	return posted
+}
+
+// lessAdjusted returns a statement's findings that need a case, with their ids. A line that was adjusted needs none, wherever a
+// reissue has moved it. If a complete statement no longer has it, a revision has the amount that makes up for that.
+func lessAdjusted(statement history.Statement, cases, findings []recon.Finding, isComplete bool) []recon.Finding {
+	take := func(fits func(f recon.Finding, amount int64, currency string) bool) (taken *recon.Finding) {
+		for i, f := range findings {
+			if amount, currency := gateway.CorrectionOf(&f); fits(f, amount, currency) {
+				findings = slices.Delete(findings, i, i+1)
+				return &f
+			}
+		}
+		return nil
+	}
+	changed := slices.DeleteFunc(postedLines(cases), func(p postedLine) bool {
+		return take(func(f recon.Finding, amount int64, currency string) bool {
+			return f.Key == p.Key && amount == p.amount && currency == p.currency && (currency != "" || f.Class == p.Class)
+		}) != nil
+	})
+	var revisions []recon.Finding
+	for _, p := range changed {
+		successor := take(func(f recon.Finding, amount int64, currency string) bool {
+			return f.Key == p.Key && currency != "" && currency == p.currency && amount > 0 == (p.amount > 0)
+		})
+		if isComplete && !p.isUnknown {
+			revisions = append(revisions, p.revision(successor))
+		}
+	}
+	return withIDs(statement, cases, append(findings, revisions...))
+}
+
+// revision takes the line that has replaced it, or nil.
+func (p postedLine) revision(successor *recon.Finding) recon.Finding {
+	f := recon.Finding{
+		Kind: p.Kind, Class: history.Revised, Key: p.Key, Line: p.Line, Merchant: p.Merchant,
+		Text: fmt.Sprintf("the difference of case %s has changed or is gone since it was %s; check the statement, and adjust again", p.ID, p.Outcome),
+	}
+	row := func(amount int64) *recon.Row {
+		return &recon.Row{Key: p.Key, Amount: max(amount, -amount), Outgoing: amount < 0, Currency: p.currency, State: channelfile.Paid}
+	}
+	if p.currency != "" {
+		f.Ours = row(p.amount)
+	}
+	if successor != nil {
+		amount, _ := gateway.CorrectionOf(successor)
+		f.Theirs, f.Raw = row(amount), successor.Raw
+	}
+	return f
+}
+
+// withIDs gives no finding the id of an adjusted case, which would hide it.
+func withIDs(statement history.Statement, cases, findings []recon.Finding) []recon.Finding {
+	isTaken := map[string]bool{}
+	for _, c := range cases {
+		isTaken[c.ID] = isAdjusted(c)
+	}
+	for i := range findings {
+		f := &findings[i]
+		f.Channel, f.Day = statement.Channel, statement.Day
+		for f.ID = gateway.CaseID(f); isTaken[f.ID]; {
+			f.ID = gateway.CasePrefix + store.Hash(f.Day, f.ID)
+		}
+		isTaken[f.ID] = true
+	}
+	return findings
+}
+
+// markRepeat takes the cases of the channel's statements with a finding's key.
+func markRepeat(f *recon.Finding, cases []recon.Finding) {
+	for _, c := range cases {
+		if c.Day >= f.Day || c.Class != f.Class || c.Theirs == nil || f.Theirs == nil || c.Outcome == noLongerFound {
+			continue
+		}
+		isSameLine := c.Theirs.Signed() == f.Theirs.Signed() && f.Theirs.AtMS != 0 && c.Theirs.AtMS == f.Theirs.AtMS
+		if isSameLine || f.Class == recon.Short && f.Key != "" {
+			f.Class, f.Text = recon.Duplicate, fmt.Sprintf("the statement of %s already lists it, in case %s; close this case unless the channel has moved the money again", c.Day, c.ID)
+			return
+		}
+	}
+}
+
+// Withholding returns what the open revisions of those lines would take, by merchant and by its currency. It reads this region's database.
+func (s *Closer) Withholding(ctx context.Context, c *settings.Settings) (map[string]map[string]int64, error) {
+	open, err := s.listCases(ctx, "", "", false, -1)
+	if err != nil {
+		return nil, fmt.Errorf("read the open cases: %w", err)
+	}
+	all := map[string]map[string]int64{}
+	for _, f := range open {
+		if isDebit := f.Class == history.Revised && f.Ours != nil && f.Correction < 0; !isDebit || f.Merchant == "" {
+			continue
+		}
+		id := settings.MerchantID(f.Merchant)
+		m, err := s.Settings.Merchant(ctx, id)
+		if err != nil || m == nil {
+			return nil, cmp.Or(err, fmt.Errorf("case %s names an unknown merchant", f.ID))
+		}
+		terms, err := accounting.Quote(-f.Correction, f.Ours.Currency, m.Currency, c.Rates, accounting.Price{})
+		if err != nil {
+			return nil, fmt.Errorf("convert what case %s withholds; add the rate, or end the case: %w", f.ID, err)
+		}
+		if all[id] == nil {
+			all[id] = map[string]int64{}
+		}
+		all[id][m.Currency] += terms.Gross
+	}
+	return all, nil
+}
