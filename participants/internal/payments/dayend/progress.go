@@ -82,7 +82,7 @@ func (s *Closer) Unreconciled(ctx context.Context, c *settings.Settings, day str
 		notes = append(notes, "day end has "+report.Warning)
 	}
 	if open = slices.DeleteFunc(open, func(f recon.Finding) bool { return f.Day > compactDay(day) }); len(open) > 0 {
-		notes = append(notes, fmt.Sprintf("open differences with the statements: %d up to this day; see GET /day-end/cases", len(open)))
+		notes = append(notes, fmt.Sprintf("open differences with the statements: %d; see GET /day-end/cases for those up to this day", len(open)))
 	}
 	return notes, nil
 }
