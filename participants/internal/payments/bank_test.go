@@ -130,9 +130,14 @@ func TestAPostingEndsTheCaseThatItNames(t *testing.T) {
 	publish := d.withBank()
 	publish(0, ",-7")
 	d.endDay(0, 200, "")
-	d.clockMS.Store(firstMorning.AddDate(0, 0, 20).UnixMilli())
+	d.clockMS.Store(firstMorning.AddDate(0, 0, 35).UnixMilli())
 	equal(t, "the bank's fee", d.adjust(jsonBody{"type": "bank", "case": d.bankCases("short -7")["short -7"], "amount": -7}), 200)
-	d.bankCases()
+	for _, day := range []int{35, 73, 74, 75, 76} {
+		publish(day)
+		d.endDay(day, 200, "")
+		d.bankCases()
+	}
+	equal(t, "the bank's balance after its line has expired", d.reportOf(76).Bank[0].Balance, -7)
 }
 
 func TestAPayoutComesBackOnce(t *testing.T) {
@@ -195,7 +200,19 @@ func TestAPayoutWithAnotherAmountAtTheBankDiffersOnlyByTheRest(t *testing.T) {
 	d.endDay(1, 200, "")
 	report := d.reportOf(1).Bank[0]
 	equal(t, "the books, and the bank", []int64{report.Books, report.Balance}, []int64{50 - 990, -999})
-	d.private("GET /reports/"+dayNumbered(1)+"?format=html", "", 200, "balance should be")
+	d.private("GET /reports/"+dayNumbered(1)+"?format=html", "", 200, "opening balances without a line")
 	equal(t, "the rest", d.adjust(jsonBody{"type": "returned_payout", "merchant": "shop", "case": d.bankCases("amount -9")["amount -9"], "amount": -9}), 200)
 	d.bankCases()
+}
+
+func TestAPayoutThatComesBackWithoutItsChargeCountsAsThatPayout(t *testing.T) {
+	d := withSales(t, "1")
+	publish := d.withBank()
+	d.endDay(0, 200, "")
+	d.today = 1
+	d.list(&troubledSale{id: d.want(pay, card("2", 3000, ""), 200, "paid").ID}, "SALE", 0, 3000)
+	publish(1, "shop:"+today+",-990", "shop:"+today+",975")
+	d.endDay(1, 200, "")
+	equal(t, "the whole payout", d.adjust(jsonBody{"type": "returned_payout", "merchant": "shop", "amount": 990}), 200)
+	equal(t, "its line too", d.adjust(jsonBody{"type": "returned_payout", "merchant": "shop", "case": d.bankCases("short 975")["short 975"], "amount": 975}), 422)
 }

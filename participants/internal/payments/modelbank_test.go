@@ -42,7 +42,14 @@ func (b *troubledBank) requireExplained() {
 			balance += amount
 		}
 	}
-	equal(b.t, "the bank's balance in the report", b.reportOf(b.today - 1).Bank[0].Balance, balance)
+	report := b.reportOf(b.today - 1).Bank[0]
+	explained := report.Books
+	for _, item := range report.Items {
+		if item.Day != "" { // The others are sums.
+			explained += item.Amount
+		}
+	}
+	equal(b.t, "the bank's balance, and the books with each item", []int64{report.Balance, explained}, []int64{balance, balance})
 }
 
 // sendPayout follows the settlement of yesterday.

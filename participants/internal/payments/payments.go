@@ -176,7 +176,7 @@ func (s *Service) wire(ctx context.Context, index store.Index) (err error) {
 		s.adjustments = &adjust.Service{Store: s.store, Settings: s.Settings, Books: s.books, Payments: s.gateway, Balances: s.Balances, Cases: s.dayEnd, Merchant: s.storedMerchant}
 		s.reports = &daily.Reporter{
 			Store: s.store, Settings: s.Settings, Holdings: s.Balances.Holdings, Backlog: s.books.Backlog,
-			Actions: s.actionsBetween, Unreconciled: s.dayEnd.Unreconciled, BankItems: s.dayEnd.BankItems, CheckStores: s.checkStores,
+			Actions: s.actionsBetween, Unreconciled: s.dayEnd.Unreconciled, BankPosition: s.dayEnd.BankPosition, CheckStores: s.checkStores,
 		}
 		s.dayEnd.KeepZone = s.reports.KeepZone
 	}

@@ -108,6 +108,8 @@ type plan struct {
 	day, orderNo, channelNo string
 	changes                 []store.Change
 	branches                []client.Branch
+	// settlement is books.Return.Settlement.
+	settlement string
 	// withheld is added to the book beside the posting.
 	withheld accounting.Counters
 }
@@ -131,7 +133,8 @@ func (s *Service) commit(ctx context.Context, in request, p *plan) (*adjustment,
 		return nil, err
 	}
 	if in.Type == typeReturnedPayout {
-		if err := book.ReturnPayout(ctx, posting, p.Currency, in.Amount, in.Case != ""); err != nil {
+		returned := books.Return{Amount: in.Amount, Currency: p.Currency, IsListed: in.Case != "", Settlement: p.settlement}
+		if err := book.ReturnPayout(ctx, posting, returned); err != nil {
 			return nil, err
 		}
 	}

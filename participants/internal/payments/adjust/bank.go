@@ -55,6 +55,9 @@ func planBankCase(p *plan, in *request, f *recon.Finding) error {
 	if isAboutPayout && in.Merchant != "" && settings.MerchantID(in.Merchant) != merchant {
 		return problem.Invalid("merchant", "the case is about the payout %s", f.Key)
 	}
+	if isAboutPayout && f.Class == recon.Short {
+		p.settlement = f.Key
+	}
 	p.channelNo = f.Key
 	return gateway.CheckCorrection(f, in.Amount, in.Currency)
 }

@@ -75,7 +75,7 @@ func atPar(account, currency string) accounting.Adjustment {
 // planCase completes the request from its case. A case about one of our payments adjusts that payment, whose version then keeps the
 // case from being booked or reversed as well.
 func (s *Service) planCase(ctx context.Context, p *plan, in *request) (*recon.Finding, error) {
-	f, change, err := s.Cases.PrepareAdjustment(ctx, in.Case, in.Number, in.Merchant, p.record.Author)
+	f, change, err := s.Cases.PrepareAdjustment(ctx, in.Case, in.Number, p.record.Author)
 	if err != nil {
 		return nil, err
 	}

@@ -43,7 +43,7 @@ type Keeper struct {
 	// Comparisons returns what day end has compared. It is nil in the command gateway.
 	Comparisons func(*settings.Settings) FindGap
 	// Withholding is dayend.Closer.Withholding. It is nil in the command gateway.
-	Withholding func(context.Context, *settings.Settings) (map[string]map[string]int64, error)
+	Withholding func(ctx context.Context, c *settings.Settings, merchant string) (accounting.Counters, error)
 	// PayoutLimits is refundlimit.Guard.PayoutLimits. It is nil in the command gateway.
 	PayoutLimits func(ctx context.Context, merchant string) (most func(currency string) int64, _ []store.Change, _ error)
 	// Notify sends the notices that are due, and returns their new states.

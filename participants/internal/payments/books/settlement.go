@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"net/http"
 	"slices"
 	"strings"
@@ -61,8 +60,6 @@ type SettlementRequest struct {
 
 	// bookedOnly leaves today's channel postings that are in no batch to the next cycle; see cut.go.
 	bookedOnly bool
-	// forCases is what is withheld beside the books' own counters, by merchant and currency.
-	forCases map[string]map[string]int64
 }
 
 // CheckTexts validates the waiver and the reason.
@@ -104,11 +101,6 @@ func (s *Keeper) SettleAll(ctx context.Context, in SettlementRequest) (none json
 	unbooked, err := s.bookCycle(ctx, c, in)
 	if err != nil {
 		return none, err
-	}
-	if c.RequireReconciliation && in.Waiver == "" && s.Withholding != nil {
-		if in.forCases, err = s.Withholding(ctx, c); err != nil {
-			return none, err
-		}
 	}
 	merchants := []string{in.Merchant}
 	if in.Merchant == "" {
@@ -250,18 +242,17 @@ func (s *Keeper) settle(ctx context.Context, merchant string, in SettlementReque
 		head.LastCycle, head.Hold = cycle, held.first()
 		closing := s.Store.Write(ids[0], accounts[0], head)
 		open, cut := closable(accounts[0].Counters, in)
-		var withheld map[string]int64
+		limits := accounting.Limits{IsHeld: len(held) > 0, Most: most}
 		if compared.zone.RequireReconciliation && in.Waiver == "" {
-			withheld = open.WithheldUntil(cycle)
+			if limits.Withheld, err = s.withheld(ctx, compared.zone, st, open); err != nil {
+				return err
+			}
 		}
-		limits := accounting.Limits{IsHeld: len(held) > 0, Withheld: accounting.Counters{}, Most: most}
-		limits.Withheld.Add(withheld, 1)
-		limits.Withheld.Add(in.forCases[merchant], 1)
 		st.Statement, closing.Add = accounting.Settle(open, cycle, limits)
 		if gaps, err = compared.check(ctx, st, open, cut); err != nil {
 			return err
 		}
-		if err := s.requireSameWithheld(ctx, merchant, cycle, withheld); err != nil {
+		if err := s.requireSameWithheld(ctx, compared.zone, st, limits.Withheld); err != nil {
 			return err
 		}
 		if in.Waiver == "" && gaps.needsWaiver(compared.zone) {
@@ -283,19 +274,6 @@ func (s *Keeper) payoutLimits(ctx context.Context, merchant string) (most func(c
 		return nil, nil, nil
 	}
 	return s.PayoutLimits(ctx, merchant)
-}
-
-// requireSameWithheld follows the check of the comparisons, unless withheld is nil. A comparison that has ended since the book was read
-// may have withheld more, and that does not change the book's version.
-func (s *Keeper) requireSameWithheld(ctx context.Context, merchant, cycle string, withheld map[string]int64) error {
-	if withheld == nil {
-		return nil
-	}
-	current, err := s.Store.Read(ctx, store.BookAccount(merchant))
-	if err == nil && !maps.Equal(accounting.Counters(current[0].Counters).WithheldUntil(cycle), withheld) {
-		return store.ErrConflict
-	}
-	return err
 }
 
 // TypeSettled is the type of a settlement's notice, and of its record in the audit trail.

@@ -10,13 +10,13 @@ import (
 // BankBalance leads from the books to the bank's balance at the end of a day, in one currency.
 type BankBalance struct {
 	Currency string `json:"currency"`
-	// Books is the sum of the columns bank and payouts. Balance is that plus the Items.
+	// Books is the sum of the columns bank and payouts. Balance is that plus the Items, and the sum of the statements' lines.
 	Books   int64              `json:"books"`
 	Items   []history.BankItem `json:"items"`
 	Balance int64              `json:"balance"`
 }
 
-func bankBalances(sheets []*Sheet, items []history.BankItem) (all []BankBalance) {
+func bankBalances(sheets []*Sheet, position *history.BankPosition) (all []BankBalance) {
 	byCurrency := map[string]*BankBalance{}
 	of := func(currency string) *BankBalance {
 		if byCurrency[currency] == nil {
@@ -25,17 +25,25 @@ func bankBalances(sheets []*Sheet, items []history.BankItem) (all []BankBalance)
 		return byCurrency[currency]
 	}
 	for _, sheet := range sheets {
-		b := of(sheet.Currency)
-		b.Books = sheet.Closing.Bank + sheet.Closing.Payouts
-		b.Balance = b.Books
+		of(sheet.Currency).Books = sheet.Closing.Bank + sheet.Closing.Payouts
 	}
-	for _, item := range items {
+	for currency, balance := range position.Balances {
+		of(currency).Balance = balance
+	}
+	for _, item := range position.Items {
 		b := of(item.Currency)
 		b.Items = append(b.Items, item)
-		b.Balance += item.Amount
 	}
 	for _, currency := range slices.Sorted(maps.Keys(byCurrency)) {
-		all = append(all, *byCurrency[currency])
+		b := byCurrency[currency]
+		rest := b.Balance - b.Books
+		for _, item := range b.Items {
+			rest -= item.Amount
+		}
+		if rest != 0 {
+			b.Items = append(b.Items, history.BankItem{Text: "earlier and further differences", Amount: rest, Currency: currency})
+		}
+		all = append(all, *b)
 	}
 	return all
 }

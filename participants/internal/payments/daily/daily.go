@@ -35,8 +35,8 @@ type Reporter struct {
 	Actions func(ctx context.Context, fromMS, beforeMS int64) (_ []*accounting.Action, more bool, _ error)
 	// Unreconciled is dayend.Closer.Unreconciled.
 	Unreconciled func(ctx context.Context, c *settings.Settings, day string) ([]string, error)
-	// BankItems is dayend.Closer.BankItems.
-	BankItems func(ctx context.Context, day string) ([]history.BankItem, error)
+	// BankPosition is dayend.Closer.BankPosition.
+	BankPosition func(context.Context, *settings.Settings, time.Time) (_ *history.BankPosition, note string, _ error)
 	// CheckStores fails unless this region's databases are current.
 	CheckStores func(context.Context) error
 	// Pause is nil except in tests. They may also lower LargeFrom, which replaces largeFrom unless it is 0.
@@ -129,13 +129,14 @@ func (s *Reporter) report(ctx context.Context, c *settings.Settings, day *busine
 		}
 		r.Debtors[i].Merchant = m.BalanceID(debtor.Merchant)
 	}
-	items, err := s.BankItems(ctx, day.name)
+	position, note, err := s.BankPosition(ctx, c, day.date)
 	if err != nil {
 		return nil, fmt.Errorf("read the comparison with the bank: %w", err)
 	}
-	if items != nil {
-		r.Bank = bankBalances(r.Currencies, items)
+	if position != nil {
+		r.Bank = bankBalances(r.Currencies, position)
 	}
+	r.noteIf(note != "", "%s", note)
 	r.CheckedAt = r.CheckedAt.In(day.zone)
 	r.noteIf(day.beforeMS > s.Store.Now().UnixMilli(), "the day has not ended")
 	r.noteIf(len(r.Unconfirmed) > 0, "not checked, because payments in flight may explain that %s", strings.Join(r.Unconfirmed, ", and that "))

@@ -88,7 +88,7 @@ func (r *Report) records() [][]string {
 		for _, item := range b.Items {
 			remark("bank_item", []string{strings.TrimSpace(item.Text + ": " + channelfile.Money(item.Amount, item.Currency) + " " + item.Day + " " + item.Reference)})
 		}
-		remark("bank_balance", []string{"the bank's balance should be " + channelfile.Money(b.Balance, b.Currency)})
+		remark("bank_balance", []string{"the bank's statements add up to " + channelfile.Money(b.Balance, b.Currency)})
 	}
 	for _, owed := range r.Receivables {
 		since := strings.TrimSuffix(" since "+owed.Since, " since ")

@@ -126,6 +126,9 @@ func (b *bankComparison) match(ctx context.Context, result *reconciled) error {
 	if err != nil {
 		return fmt.Errorf("read the postings: %w", err)
 	}
+	if postings, err = b.withoutExpired(ctx, postings, lines, from); err != nil {
+		return err
+	}
 	if _, hasStatement := heads[b.ended]; hasStatement {
 		result.Items = history.BankItems(lines, postings, max(days[0], b.today.AddDate(0, 0, -judgedDays).Format(time.DateOnly)), b.ended)
 	}
@@ -189,6 +192,27 @@ func (b *bankComparison) postings(ctx context.Context, from time.Time, lines []h
 		all = append(all, t)
 	}
 	return all, err
+}
+
+// withoutExpired drops the postings for cases whose lines are too old to be matched.
+func (b *bankComparison) withoutExpired(ctx context.Context, postings, lines []history.Transfer, from time.Time) (kept []history.Transfer, _ error) {
+	isMatched := map[string]bool{"": true}
+	for _, t := range slices.Concat(lines, postings) {
+		isMatched[t.Case] = true
+	}
+	for _, t := range postings {
+		if !isMatched[t.Ends] {
+			c, err := b.loadCase(ctx, t.Ends)
+			if err != nil {
+				return nil, fmt.Errorf("read the case of %s: %w", t.Name, err)
+			}
+			if c.Day < from.Format("20060102") {
+				continue
+			}
+		}
+		kept = append(kept, t)
+	}
+	return kept, nil
 }
 
 func bankCaseID(class recon.Class, t history.Transfer) string {

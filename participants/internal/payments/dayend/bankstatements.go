@@ -27,6 +27,8 @@ const (
 type bankDay struct {
 	Digest string `json:"digest"`
 	Parts  int    `json:"parts"`
+	// Sums are those of the lines, by currency.
+	Sums map[string]int64 `json:"sums,omitempty"`
 }
 
 // bankStatements is that work for one mapping.
@@ -47,7 +49,10 @@ func (b bankStatements) refresh(ctx context.Context, day string) error {
 	if err != nil {
 		return err
 	}
-	head := bankDay{Digest: store.Hash(day, string(store.Encode(lines)))}
+	head := bankDay{Digest: store.Hash(day, string(store.Encode(lines))), Sums: map[string]int64{}}
+	for _, l := range lines {
+		head.Sums[l.Currency] += l.Amount
+	}
 	for part := range slices.Chunk(lines, linesPerPart) {
 		if _, err := store.Update(ctx, b.store, head.partAccount(head.Parts), func(stored *[]history.Transfer) error { *stored = part; return nil }); err != nil {
 			return fmt.Errorf("store its lines: %w", err)

@@ -210,8 +210,8 @@ func (s *Closer) closeDifference(ctx context.Context, f *recon.Finding) error {
 }
 
 // PrepareAdjustment returns a case, and the change that ends it in an adjustment's transaction. A case therefore gets one adjustment.
-// It may have been closed before, which has posted nothing. The case keeps the merchant that the request names, for a later revision.
-func (s *Closer) PrepareAdjustment(ctx context.Context, id, number, merchant string, author accounting.Author) (_ *recon.Finding, none store.Change, _ error) {
+// It may have been closed before, which has posted nothing.
+func (s *Closer) PrepareAdjustment(ctx context.Context, id, number string, author accounting.Author) (_ *recon.Finding, none store.Change, _ error) {
 	if !casePattern.MatchString(id) {
 		return nil, none, problem.NotFound("case", id)
 	}
@@ -228,7 +228,6 @@ func (s *Closer) PrepareAdjustment(ctx context.Context, id, number, merchant str
 	if err := s.checkNotMoved(ctx, c); err != nil {
 		return nil, none, err
 	}
-	c.Merchant = cmp.Or(c.Merchant, merchant)
 	c.end(author.By, fmt.Sprintf(adjustedPrefix+"%s (adjustment %s)", author.Reason, number), author.At)
 	return &c.Finding, s.Store.Write(account, stored, c), nil
 }

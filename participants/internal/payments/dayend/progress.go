@@ -10,7 +10,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lockstep-tx/lockstep/participants/internal/payments/history"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/settings"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/store"
 	recon "github.com/lockstep-tx/lockstep/region/reconcile/dayend"
@@ -48,16 +47,6 @@ func (s *Closer) Progress(ctx context.Context) (p Progress, _ error) {
 	return p, err
 }
 
-// BankItems is nil unless day end has compared the bank's statement of a day. It reads this region's database.
-func (s *Closer) BankItems(ctx context.Context, day string) ([]history.BankItem, error) {
-	stored, err := s.Store.LocalAll(ctx, []string{store.SharedAccount(store.KindDay, day), bankDayAccount(day)})
-	report, decodeErr := store.Decode[dayReport](stored[store.SharedAccount(store.KindDay, day)].State)
-	if isCompared := report.Bank != nil && report.Bank.Error == "" && stored[bankDayAccount(day)].State.Version > 0; !isCompared {
-		return nil, cmp.Or(err, decodeErr)
-	}
-	return append([]history.BankItem{}, report.Bank.Items...), nil
-}
-
 // Unreconciled describes why a day's postings may differ from the channels' statements. It reads this region's database.
 func (s *Closer) Unreconciled(ctx context.Context, c *settings.Settings, day string) (notes []string, _ error) {
 	stored, _, readErr := s.Store.Local(ctx, store.SharedAccount(store.KindDay, day))
@@ -73,11 +62,6 @@ func (s *Closer) Unreconciled(ctx context.Context, c *settings.Settings, day str
 	if len(uncompared) > 0 {
 		notes = append(notes, "no statement of this day was compared for "+strings.Join(uncompared, ", "))
 	}
-	if s.Bank != nil {
-		if notes, err = s.noteBank(ctx, notes, day); err != nil {
-			return nil, err
-		}
-	}
 	if report.Warning != "" {
 		notes = append(notes, "day end has "+report.Warning)
 	}
@@ -85,13 +69,4 @@ func (s *Closer) Unreconciled(ctx context.Context, c *settings.Settings, day str
 		notes = append(notes, fmt.Sprintf("open differences with the statements: %d; see GET /day-end/cases for those up to this day", len(open)))
 	}
 	return notes, nil
-}
-
-func (s *Closer) noteBank(ctx context.Context, notes []string, day string) ([]string, error) {
-	date, dayErr := time.Parse(time.DateOnly, day)
-	stored, _, err := s.Store.Local(ctx, bankDayAccount(day))
-	if stored.Version == 0 && s.Bank.HasFile(date) {
-		notes = append(notes, "the bank's statement of this day was not compared; see GET /day-end/days/"+day)
-	}
-	return notes, cmp.Or(dayErr, err)
 }

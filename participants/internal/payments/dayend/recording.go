@@ -2,6 +2,7 @@ package dayend
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -36,6 +37,11 @@ func (r *recording) run(ctx context.Context) error {
 	}
 	if err := r.reviewOthers(ctx); err != nil {
 		return err
+	}
+	for range maxStoreTries - 1 {
+		if err := r.storeOtherFindings(ctx); !errors.Is(err, errAdjusted) {
+			return err
+		}
 	}
 	return r.storeOtherFindings(ctx)
 }
@@ -94,6 +100,11 @@ func (r *recording) isJudged(f recon.Finding) bool {
 	return r.own[gateway.PaymentOf(&f)] && history.IsJudged(f.Class) && !gateway.StandsAlone(&f)
 }
 
+const maxStoreTries = 5
+
+// errAdjusted means that the case may now need a revision.
+var errAdjusted = errors.New("an operator has adjusted a case during the comparison; repeat it")
+
 func (r *recording) storeOtherFindings(ctx context.Context) error {
 	all, err := r.listCases(ctx, r.attempt.Channel, "", true, -1)
 	if err != nil {
@@ -104,6 +115,9 @@ func (r *recording) storeOtherFindings(ctx context.Context) error {
 		byKey[f.Key] = append(byKey[f.Key], f)
 	}
 	earlier := slices.DeleteFunc(all, func(f recon.Finding) bool { return f.Day != r.attempt.Day || r.isJudged(f) })
+	if err := r.addTargets(ctx, earlier); err != nil {
+		return fmt.Errorf("read the cases' adjustments: %w", err)
+	}
 	findings := slices.DeleteFunc(slices.Clone(r.findings), func(f recon.Finding) bool {
 		isLateOrRepeated := f.Class == recon.TimeDiffers && r.own[gateway.PaymentOf(&f)] // The history knows which.
 		return r.isJudged(f) || isLateOrRepeated
@@ -121,13 +135,21 @@ func (r *recording) storeOtherFindings(ctx context.Context) error {
 		if err != nil {
 			return fmt.Errorf("store the case of %.80q: %w", f.Key, err)
 		}
+		if isAdjusted(stored.Finding) {
+			return errAdjusted
+		}
 		r.noteCase(stored)
 	}
 	for _, f := range earlier {
-		if isGone := f.Status == recon.StatusOpen && r.standing[f.ID] == nil; isGone && (isComplete || f.Class == recon.BadLine) {
-			if _, err := r.endCase(ctx, f.ID, byDayEnd, noLongerFound); err != nil {
-				return fmt.Errorf("end case %s: %w", f.ID, err)
-			}
+		if isGone := f.Status == recon.StatusOpen && r.standing[f.ID] == nil; !isGone || !isComplete && f.Class != recon.BadLine {
+			continue
+		}
+		ended, err := r.endCase(ctx, f.ID, byDayEnd, noLongerFound)
+		if err != nil {
+			return fmt.Errorf("end case %s: %w", f.ID, err)
+		}
+		if isAdjusted(ended.Finding) {
+			return errAdjusted
 		}
 	}
 	return nil

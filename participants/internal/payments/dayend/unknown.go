@@ -2,15 +2,12 @@ package dayend
 
 import (
 	"cmp"
-	"context"
 	"fmt"
 	"slices"
 	"strings"
 
-	"github.com/lockstep-tx/lockstep/participants/internal/payments/accounting"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/gateway"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/history"
-	"github.com/lockstep-tx/lockstep/participants/internal/payments/settings"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/store"
 	"github.com/lockstep-tx/lockstep/region/reconcile/channelfile"
 	recon "github.com/lockstep-tx/lockstep/region/reconcile/dayend"
@@ -31,7 +28,13 @@ type postedLine struct {
 
 // postedLines takes a statement's cases. An adjusted revision replaces the line that it has revised.
 func postedLines(cases []recon.Finding) (posted []postedLine) {
-	for _, c := range slices.SortedStableFunc(slices.Values(cases), func(a, b recon.Finding) int { return cmp.Compare(a.EndedMS, b.EndedMS) }) {
+	revisedMS := func(c recon.Finding) int64 {
+		if c.Class != history.Revised {
+			return 0
+		}
+		return c.EndedMS
+	}
+	for _, c := range slices.SortedStableFunc(slices.Values(cases), func(a, b recon.Finding) int { return cmp.Compare(revisedMS(a), revisedMS(b)) }) {
 		switch {
 		case !isAdjusted(c):
 		case c.Class != history.Revised:
@@ -73,13 +76,22 @@ func lessAdjusted(statement history.Statement, cases, findings []recon.Finding, 
 	var revisions []recon.Finding
 	for _, p := range changed {
 		successor := take(func(f recon.Finding, amount int64, currency string) bool {
-			return f.Key == p.Key && currency != "" && currency == p.currency && amount > 0 == (p.amount > 0)
+			isSameOrder := f.Key == p.Key && f.Key != "" && f.Class != recon.Unreferenced
+			isComparable := currency != "" && currency == p.currency && amount > 0 == (p.amount > 0)
+			return isSameOrder && isComparable && !hasOwnCase(f, cases)
 		})
-		if isComplete && !p.isUnknown {
+		if hasChanged := isComplete || successor != nil; hasChanged && !p.isUnknown {
 			revisions = append(revisions, p.revision(successor))
 		}
 	}
 	return withIDs(statement, cases, append(findings, revisions...))
+}
+
+// hasOwnCase reports whether an earlier version of the statement had a line too, beside the adjusted ones.
+func hasOwnCase(f recon.Finding, cases []recon.Finding) bool {
+	return slices.ContainsFunc(cases, func(c recon.Finding) bool {
+		return c.Key == f.Key && c.Class != history.Revised && !isAdjusted(c) && c.Outcome != noLongerFound && gateway.HaveSameAmounts(&c, &f)
+	})
 }
 
 // revision takes the line that has replaced it, or nil.
@@ -121,7 +133,7 @@ func withIDs(statement history.Statement, cases, findings []recon.Finding) []rec
 // markRepeat takes the cases of the channel's statements with a finding's key.
 func markRepeat(f *recon.Finding, cases []recon.Finding) {
 	for _, c := range cases {
-		if c.Day >= f.Day || c.Class != f.Class || c.Theirs == nil || f.Theirs == nil || c.Outcome == noLongerFound {
+		if c.Day == f.Day || c.Class != f.Class || c.Theirs == nil || f.Theirs == nil || isWithdrawn(c, cases) {
 			continue
 		}
 		isSameLine := c.Theirs.Signed() == f.Theirs.Signed() && f.Theirs.AtMS != 0 && c.Theirs.AtMS == f.Theirs.AtMS
@@ -132,30 +144,9 @@ func markRepeat(f *recon.Finding, cases []recon.Finding) {
 	}
 }
 
-// Withholding returns what the open revisions of those lines would take, by merchant and by its currency. It reads this region's database.
-func (s *Closer) Withholding(ctx context.Context, c *settings.Settings) (map[string]map[string]int64, error) {
-	open, err := s.listCases(ctx, "", "", false, -1)
-	if err != nil {
-		return nil, fmt.Errorf("read the open cases: %w", err)
-	}
-	all := map[string]map[string]int64{}
-	for _, f := range open {
-		if isDebit := f.Class == history.Revised && f.Ours != nil && f.Correction < 0; !isDebit || f.Merchant == "" {
-			continue
-		}
-		id := settings.MerchantID(f.Merchant)
-		m, err := s.Settings.Merchant(ctx, id)
-		if err != nil || m == nil {
-			return nil, cmp.Or(err, fmt.Errorf("case %s names an unknown merchant", f.ID))
-		}
-		terms, err := accounting.Quote(-f.Correction, f.Ours.Currency, m.Currency, c.Rates, accounting.Price{})
-		if err != nil {
-			return nil, fmt.Errorf("convert what case %s withholds; add the rate, or end the case: %w", f.ID, err)
-		}
-		if all[id] == nil {
-			all[id] = map[string]int64{}
-		}
-		all[id][m.Currency] += terms.Gross
-	}
-	return all, nil
+// isWithdrawn reports whether a reissue has dropped a case's line.
+func isWithdrawn(c recon.Finding, cases []recon.Finding) bool {
+	return c.Outcome == noLongerFound || slices.ContainsFunc(cases, func(other recon.Finding) bool {
+		return other.Day == c.Day && other.Class == history.Revised && other.Theirs == nil && other.Outcome != noLongerFound
+	})
 }

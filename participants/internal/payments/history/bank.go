@@ -1,7 +1,6 @@
 package history
 
 import (
-	"fmt"
 	"slices"
 	"time"
 )
@@ -44,7 +43,9 @@ func MatchBank(lines, postings []Transfer) (unposted, unlisted []Transfer) {
 	}
 	isOurs := map[direction]bool{}
 	for _, p := range postings {
-		isOurs[direction{p.Reference, p.Amount > 0}] = p.Reference != ""
+		if isOwnReference := p.Reference != "" && p.Ends == ""; isOwnReference { // A posting for a case has its line's reference.
+			isOurs[direction{p.Reference, p.Amount > 0}] = true
+		}
 	}
 	byAmount := func(t Transfer) Transfer { return Transfer{Amount: t.Amount, Currency: t.Currency} }
 	postings, lines = withoutPairs(postings, lines, byAmount, Transfer.ends)
@@ -53,7 +54,16 @@ func MatchBank(lines, postings []Transfer) (unposted, unlisted []Transfer) {
 		return Transfer{Reference: t.Reference, Amount: t.Amount, Currency: t.Currency}
 	}
 	lines, postings = withoutPairs(lines, postings, byReference, func(line, _ Transfer) bool { return line.Reference != "" })
-	lines, postings = lessOtherAmounts(lines, postings)
+	stands := map[Transfer]bool{}
+	for _, p := range withoutUndone(slices.Clone(postings)) {
+		stands[p] = true
+	}
+	for _, p := range postings {
+		if !stands[p] {
+			delete(isOurs, direction{p.Reference, p.Amount > 0})
+		}
+	}
+	lines, postings = lessOtherAmounts(lines, postings, stands)
 	postings, lines = withoutPairs(postings, lines, byAmount, Transfer.ends)
 	optional := slices.DeleteFunc(slices.Clone(postings), func(t Transfer) bool { return !t.IsOptional })
 	postings = slices.DeleteFunc(postings, func(t Transfer) bool { return t.IsOptional })
@@ -67,8 +77,8 @@ func MatchBank(lines, postings []Transfer) (unposted, unlisted []Transfer) {
 	return lines, append(withoutUndone(postings), optional...)
 }
 
-// lessOtherAmounts subtracts each posting from a line with its reference and direction, so that only the difference is posted.
-func lessOtherAmounts(lines, postings []Transfer) (_, _ []Transfer) {
+// lessOtherAmounts subtracts each posting that stands from a line with its reference and direction, so that only the difference is posted.
+func lessOtherAmounts(lines, postings []Transfer, stands map[Transfer]bool) (_, _ []Transfer) {
 	byReference := map[string][]int{}
 	for i, l := range lines {
 		byReference[l.Reference] = append(byReference[l.Reference], i)
@@ -77,56 +87,13 @@ func lessOtherAmounts(lines, postings []Transfer) (_, _ []Transfer) {
 		for _, i := range byReference[p.Reference] {
 			l := &lines[i]
 			isItsLine := p.Reference != "" && l.Currency == p.Currency && l.Amount > 0 == (p.Amount > 0) && l.Posted == 0
-			if isItsLine && p.Ends == "" {
+			if isItsLine && p.Ends == "" && stands[p] {
 				l.Amount, l.Posted = l.Amount-p.Amount, p.Amount
 				return true
 			}
 		}
 		return false
 	})
-}
-
-// BankItem is a part of the bank's balance that the books lack, or the reverse. Amount leads from the books to the bank.
-type BankItem struct {
-	Day       string `json:"day,omitempty"`
-	Text      string `json:"text"`
-	Reference string `json:"reference,omitempty"`
-	Amount    int64  `json:"amount"`
-	Currency  string `json:"currency"`
-}
-
-// maxBankItems are listed. The others are summed by currency.
-const maxBankItems = 100
-
-// BankItems explains the bank's balance at the end of a day by the lines and postings since another that have no counterpart by then.
-func BankItems(lines, postings []Transfer, firstDay, lastDay string) (items []BankItem) {
-	isLater := func(t Transfer) bool { return t.Day > lastDay }
-	unposted, unlisted := MatchBank(slices.DeleteFunc(slices.Clone(lines), isLater), slices.DeleteFunc(slices.Clone(postings), isLater))
-	var sums []BankItem
-	add := func(t Transfer, text string, amount int64) {
-		sum := BankItem{Text: "further differences", Currency: t.Currency}
-		switch {
-		case t.Day < firstDay:
-			return
-		case t.IsOptional:
-			sum.Text = "buyers' deposits, withdrawals and opening balances without a line"
-		case len(items) < maxBankItems:
-			items = append(items, BankItem{t.Day, text, fmt.Sprintf("%.100s", t.Reference), amount, t.Currency})
-			return
-		}
-		i := slices.IndexFunc(sums, func(other BankItem) bool { return other.Text == sum.Text && other.Currency == sum.Currency })
-		if i < 0 {
-			i, sums = len(sums), append(sums, sum)
-		}
-		sums[i].Amount += amount
-	}
-	for _, t := range unposted {
-		add(t, "in the bank's statement only", t.Amount)
-	}
-	for _, t := range unlisted {
-		add(t, "in the books only", -t.Amount)
-	}
-	return append(items, sums...)
 }
 
 // withoutUndone drops two postings that cancel each other. They were a mistake and its undoing, or a payout that never left.

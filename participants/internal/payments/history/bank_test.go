@@ -17,6 +17,8 @@ func TestTheBanksLinesMatchOnlyTheirOwnPostings(t *testing.T) {
 		"a payout that went twice":  {[]Transfer{payout, payout}, []Transfer{payout, other}, 1, 1},
 		"a payout that never left":  {nil, []Transfer{payout, {Amount: 10, Party: "a"}}, 0, 0},
 		"another merchant's return": {nil, []Transfer{other, {Amount: 10, Party: "a"}}, 0, 2},
+		"a corrected typing error":  {[]Transfer{{Reference: "x", Amount: 1}}, []Transfer{{Reference: "x", Amount: 10}, {Amount: -10}, {Amount: 1}}, 0, 0},
+		"a repeated reference":      {[]Transfer{{Reference: "x", Amount: 1, Case: "c"}, {Reference: "x", Amount: 2}}, []Transfer{{Reference: "x", Amount: 1, Ends: "c"}, {Amount: 2}}, 0, 0},
 		"undone by its case":        {nil, []Transfer{{Amount: -10, Party: "a", Case: "c"}, {Amount: 10, Ends: "c"}}, 0, 0},
 	} {
 		if unposted, unlisted := MatchBank(c.lines, c.postings); len(unposted) != c.unposted || len(unlisted) != c.unlisted {

@@ -923,7 +923,7 @@ components:
         currency: {$ref: "#/components/schemas/Currency"}
     BankBalance:
       type: object
-      description: balance is what the bank should have at the end of the day, which is books plus the items.
+      description: balance is the sum of the bank's statements up to the day, and equals books plus the items.
       required: [currency, books, items, balance]
       properties:
         currency: {$ref: "#/components/schemas/Currency"}
