@@ -206,7 +206,7 @@ func (l *ledger) settle(m *ledgerMerchant, cycle string, hasWaiver bool) verdict
 		}
 	}
 	for _, line := range l.lines {
-		if p := line.payment; line.refund == 0 && p.order.merchant == m && p.topUp == nil && l.requiresReconciliation && !hasWaiver {
+		if p := line.payment; line == p.lines[0] && p.order.merchant == m && p.topUp == nil && l.requiresReconciliation && !hasWaiver {
 			owed -= p.withheld()
 		}
 	}

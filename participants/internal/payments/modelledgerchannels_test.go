@@ -32,7 +32,7 @@ type ledgerPayment struct {
 	// kept is what the channel has collected and not returned.
 	kept, refunded int64
 	refunds        map[string]*statementLine
-	// lines starts with the sale's. withoutCase has the amounts of the adjustments that name no case.
+	// lines starts with the sale's, if it has one. withoutCase has the amounts of the adjustments that name no case.
 	lines       []*statementLine
 	withoutCase []int64
 }
