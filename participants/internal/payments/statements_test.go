@@ -285,8 +285,9 @@ func TestAnUnknownOrderIsADuplicateInWhicheverStatementIsComparedLater(t *testin
 	d := withSales(t)
 	d.list(d.list(&troubledSale{id: "unknown"}, "SALE", 0, 660).sale, "SALE", 1, 660)
 	d.clockMS.Store(firstMorning.AddDate(0, 0, 2).UnixMilli())
-	for _, day := range []int{1, 0, 1} {
+	d.private("POST /day-end", fmt.Sprintf(`{"day":%q,"settle":false}`, dayNumbered(1)), 200, "")
+	for day := range 2 {
 		d.private("POST /day-end", fmt.Sprintf(`{"day":%q,"settle":false}`, dayNumbered(day)), 200, "")
+		d.bankCases("short 660", "duplicate 660")
 	}
-	d.bankCases("short 660", "duplicate 660")
 }
