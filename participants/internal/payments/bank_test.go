@@ -216,3 +216,15 @@ func TestAPayoutThatComesBackWithoutItsChargeCountsAsThatPayout(t *testing.T) {
 	equal(t, "the whole payout", d.adjust(jsonBody{"type": "returned_payout", "merchant": "shop", "amount": 990}), 200)
 	equal(t, "its line too", d.adjust(jsonBody{"type": "returned_payout", "merchant": "shop", "case": d.bankCases("short 975")["short 975"], "amount": 975}), 422)
 }
+
+func TestABankLineThatAReissueDropsQuestionsItsPostingAtOnce(t *testing.T) {
+	d := withSales(t)
+	publish := d.withBank()
+	publish(0, "charge,-25")
+	d.endDay(0, 200, "")
+	equal(t, "the charge", d.adjust(jsonBody{"type": "bank", "case": d.bankCases("short -25")["short -25"], "amount": -25}), 200)
+	publish(0)
+	d.endDay(0, 200, "")
+	equal(t, "its undoing", d.adjust(jsonBody{"type": "bank", "case": d.bankCases("long 25")["long 25"], "amount": 25}), 200)
+	d.bankCases()
+}

@@ -291,3 +291,20 @@ func TestAnUnknownOrderIsADuplicateInWhicheverStatementIsComparedLater(t *testin
 		d.bankCases("short 660", "duplicate 660")
 	}
 }
+
+func TestTheDisputeOfAnUnknownOrderIsItsMerchantsAndKeepsItsCaseWhenItMoves(t *testing.T) {
+	d := withSales(t, "1")
+	sale := d.list(&troubledSale{id: "unknown"}, "SALE", 0, 600).sale
+	d.endDay(0, 200, "")
+	equal(t, "the credit", d.adjust(jsonBody{"case": d.bankCases("short 600")["short 600"], "merchant": "shop", "amount": 600}), 200)
+	d.list(sale, "CHARGEBACK", 1, -400)
+	d.list(&troubledSale{id: "other"}, "CHARGEBACK", 1, -5)
+	d.endDay(1, 200, "")
+	equal(t, "the payouts", d.paidOut(), 990+600-400)
+	cases := d.bankCases("dispute -400", "dispute -5")
+	d.private("POST /day-end/cases/"+cases["dispute -5"], `{"action":"close","reason":"not ours"}`, 200, "")
+	slices.Reverse(d.lines)
+	d.endDay(1, 200, "")
+	equal(t, "the case after the reissue", d.bankCases("dispute -400")["dispute -400"], cases["dispute -400"])
+	d.private(postAdjustment, `{"adjustment_no":"x","reason":"r","case":"`+cases["dispute -400"]+`","amount":-400}`, 200, `"merchant":"shop"`)
+}

@@ -18,11 +18,11 @@ func (s *Keeper) withheld(ctx context.Context, c *settings.Settings, st *Settlem
 	if s.Withholding == nil {
 		return withheld, nil
 	}
-	forRevisions, err := s.Withholding(ctx, c, st.Merchant)
+	forUnknownOrders, err := s.Withholding(ctx, c, st.Merchant)
 	if err != nil {
-		return nil, fmt.Errorf("read the open revisions: %w", err)
+		return nil, fmt.Errorf("read the open cases: %w", err)
 	}
-	withheld.Add(forRevisions, 1)
+	withheld.Add(forUnknownOrders, 1)
 	return withheld, nil
 }
 

@@ -139,7 +139,8 @@ func (b *bankComparison) match(ctx context.Context, result *reconciled) error {
 		findings = append(findings, b.finding(recon.Short, t, "in the bank's statement but not in the books"))
 	}
 	for _, t := range unlisted {
-		if isOverdue := len(days) > listedWithin && days[0] <= t.Day && t.Day < days[len(days)-listedWithin]; isOverdue && !t.IsOptional {
+		isOverdue := len(days) > listedWithin && days[0] <= t.Day && t.Day < days[len(days)-listedWithin]
+		if hasLostItsLine := t.Ends != ""; hasLostItsLine || isOverdue && !t.IsOptional {
 			findings = append(findings, b.finding(recon.Long, t, "in the books but not in the bank's statements"))
 		}
 	}

@@ -125,6 +125,9 @@ func (r *recording) storeOtherFindings(ctx context.Context) error {
 	isComplete := len(r.unreadable) == 0
 	for _, f := range lessAdjusted(r.attempt.Statement, earlier, findings, isComplete) {
 		markRepeat(&f, byKey[f.Key])
+		if err := r.addMerchant(ctx, &f, byKey[f.Key]); err != nil {
+			return fmt.Errorf("find the merchant of %.80q: %w", f.Key, err)
+		}
 		f.Status = recon.StatusOpen
 		f.Correction, _ = gateway.CorrectionOf(&f)
 		found := &dayCase{f}

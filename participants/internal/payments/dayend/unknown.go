@@ -113,15 +113,29 @@ func (p postedLine) revision(successor *recon.Finding) recon.Finding {
 	return f
 }
 
-// withIDs gives no finding the id of an adjusted case, which would hide it.
+// withIDs lets a line that a reissue has moved keep its open or closed case. No finding gets the id of an adjusted case, which would hide it.
 func withIDs(statement history.Statement, cases, findings []recon.Finding) []recon.Finding {
-	isTaken := map[string]bool{}
+	isTaken, byKey := map[string]bool{}, map[string][]recon.Finding{}
 	for _, c := range cases {
 		isTaken[c.ID] = isAdjusted(c)
+		byKey[c.Key] = append(byKey[c.Key], c)
 	}
 	for i := range findings {
 		f := &findings[i]
-		f.Channel, f.Day = statement.Channel, statement.Day
+		f.Channel, f.Day, f.ID = statement.Channel, statement.Day, ""
+		own := slices.IndexFunc(byKey[f.Key], func(c recon.Finding) bool {
+			return !isTaken[c.ID] && c.Outcome != noLongerFound && c.Class == f.Class && f.Theirs != nil && gateway.HaveSameAmounts(&c, f)
+		})
+		if own >= 0 {
+			f.ID = byKey[f.Key][own].ID
+			isTaken[f.ID] = true
+		}
+	}
+	for i := range findings {
+		f := &findings[i]
+		if f.ID != "" {
+			continue
+		}
 		for f.ID = gateway.CaseID(f); isTaken[f.ID]; {
 			f.ID = gateway.CasePrefix + store.Hash(f.Day, f.ID)
 		}

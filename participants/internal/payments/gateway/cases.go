@@ -89,6 +89,8 @@ func (p *Payment) describe(d history.Difference) string {
 		return "paid in the statement but missing from our records"
 	case d.Class == dayend.TakenBack:
 		return "the statement lists it as paid and later as failed; ask the channel who has the money"
+	case d.Class == dayend.Dispute && d.Amount < 0 && theirs.Amount > 0:
+		return "the statement lists a dispute as a credit of " + listed + ", although no line has taken that much; if it is a chargeback, adjust it by a negative amount"
 	case d.Class == dayend.Dispute:
 		return "the statement lists a dispute or chargeback: " + listed
 	}

@@ -41,10 +41,11 @@ func MatchBank(lines, postings []Transfer) (unposted, unlisted []Transfer) {
 		reference  string
 		isIncoming bool
 	}
-	isOurs := map[direction]bool{}
+	isOurs, parties := map[direction]bool{}, map[string]string{}
 	for _, p := range postings {
 		if isOwnReference := p.Reference != "" && p.Ends == ""; isOwnReference { // A posting for a case has its line's reference.
 			isOurs[direction{p.Reference, p.Amount > 0}] = true
+			parties[p.Reference] = p.Party
 		}
 	}
 	byAmount := func(t Transfer) Transfer { return Transfer{Amount: t.Amount, Currency: t.Currency} }
@@ -71,7 +72,8 @@ func MatchBank(lines, postings []Transfer) (unposted, unlisted []Transfer) {
 	for apart := day; apart <= matchesWithin; apart += day { // The nearest first, so that a regular amount keeps its own line.
 		lines, postings = withoutPairs(lines, postings, byAmount, func(line, posting Transfer) bool {
 			namesAnother := isOurs[direction{line.Reference, line.Amount > 0}] // Such as a payout that the bank has sent twice.
-			return !namesAnother && line.apartFrom(posting) <= apart
+			party, isNamed := parties[line.Reference]                          // Such as a payout that has come back.
+			return !namesAnother && (!isNamed || party == posting.Party) && line.apartFrom(posting) <= apart
 		})
 	}
 	return lines, append(withoutUndone(postings), optional...)

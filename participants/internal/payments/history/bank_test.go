@@ -19,6 +19,7 @@ func TestTheBanksLinesMatchOnlyTheirOwnPostings(t *testing.T) {
 		"another merchant's return": {nil, []Transfer{other, {Amount: 10, Party: "a"}}, 0, 2},
 		"a corrected typing error":  {[]Transfer{{Reference: "x", Amount: 1}}, []Transfer{{Reference: "x", Amount: 10}, {Amount: -10}, {Amount: 1}}, 0, 0},
 		"a repeated reference":      {[]Transfer{{Reference: "x", Amount: 1, Case: "c"}, {Reference: "x", Amount: 2}}, []Transfer{{Reference: "x", Amount: 1, Ends: "c"}, {Amount: 2}}, 0, 0},
+		"returned to another":       {[]Transfer{payout, {Reference: "a", Amount: 10}}, []Transfer{payout, {Amount: 10, Party: "b"}}, 1, 1},
 		"undone by its case":        {nil, []Transfer{{Amount: -10, Party: "a", Case: "c"}, {Amount: 10, Ends: "c"}}, 0, 0},
 	} {
 		if unposted, unlisted := MatchBank(c.lines, c.postings); len(unposted) != c.unposted || len(unlisted) != c.unlisted {

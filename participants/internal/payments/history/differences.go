@@ -53,7 +53,7 @@ type Difference struct {
 	Ordinal int
 	// Amount is the adjustment that would end it.
 	Amount int64
-	// IsEstimate means that the line has another currency than the payment. Only an operator can then find the amount.
+	// IsEstimate means that the line has another currency than the payment, or a doubtful sign. Only an operator can then find the amount.
 	IsEstimate bool
 	// IsNet means that Amount is all of the disputes less the adjustments without a case. What is posted for it is one more of those.
 	IsNet  bool

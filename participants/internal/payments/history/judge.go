@@ -51,6 +51,7 @@ func Judge(p Payment) (v Verdict) {
 	v.IsUnlisted = slices.ContainsFunc(differences, Difference.isUnlistedSale)
 	var forCases []adjusted
 	var withoutCase []Adjustment
+	var unrecorded int64
 	for _, a := range p.Adjustments {
 		purpose, isKnown := p.Purposes[a.ID]
 		if !IsAboutRow(purpose.Class) {
@@ -58,12 +59,14 @@ func Judge(p Payment) (v Verdict) {
 		}
 		switch {
 		case !isKnown, purpose.IsUnjudged && !p.Covers(purpose.Place, purpose.Class): // Its line is not recorded either.
+			unrecorded += a.Amount
 		case purpose.Class == "":
 			withoutCase = append(withoutCase, a)
 		default:
 			forCases = append(forCases, adjusted{purpose, a.Amount})
 		}
 	}
+	doubtWonDisputes(differences, unrecorded)
 	left, unlisted := v.assign(lessAssigned(differences, forCases), withoutCase)
 	maps.DeleteFunc(v.Assigned, func(id string, assigned Purpose) bool { // Its own line may still come, also after a late sale's.
 		return p.Purposes[id].IsChargeback && IsAboutRow(assigned.Class)
@@ -80,6 +83,20 @@ func Judge(p Payment) (v Verdict) {
 		}
 	}
 	return v
+}
+
+// doubtWonDisputes takes the disputes' credits for debits if they exceed all that was taken. Such a statement probably has no signs.
+// unrecorded is the sum of the adjustments whose lines no history has.
+func doubtWonDisputes(differences []Difference, unrecorded int64) {
+	disputes := slices.DeleteFunc(slices.Clone(differences), func(d Difference) bool { return !isDispute(d) })
+	if sumOf(disputes)+min(0, unrecorded) <= 0 {
+		return
+	}
+	for i, d := range differences {
+		if isDispute(d) && d.Amount > 0 {
+			differences[i].Amount, differences[i].IsEstimate = -d.Amount, true
+		}
+	}
 }
 
 // adjusted is an adjustment for a case.

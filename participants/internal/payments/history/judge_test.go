@@ -59,6 +59,7 @@ func TestEachLineAndAdjustmentCountsOnce(t *testing.T) {
 		"a chargeback posted again":  {paid(listed, dispute("2", -300)).adjusted(-300, Purpose{Place: on("2"), Class: recon.Dispute}).adjusted(-300, Purpose{}), "[dispute 300] 0 0"},
 		"won before it was posted":   {paid(listed, dispute("2", -300), dispute("3", 300)), "[] 0 0"},
 		"won after it was posted":    {paid(listed, dispute("2", -300), dispute("3", 300)).adjusted(-300, Purpose{}), "[dispute 300] 0 0"},
+		"a dispute without its sign": {paid(listed, dispute("2", 300)), "[dispute -300] 300 300"},
 		"another currency":           {paid(listed, foreign), "[dispute -1000] 1000 1000"},
 	} {
 		t.Run(name, func(t *testing.T) {
