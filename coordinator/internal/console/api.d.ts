@@ -834,6 +834,7 @@ interface DayendFinding {
   merchant?: string;
   order_no?: string;
   candidates?: Array<DayendCandidate> | null;
+  correction?: number;
   outcome?: string;
   who?: string;
   attempts?: number;
