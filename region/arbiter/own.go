@@ -221,6 +221,16 @@ func (a *Arbiter) FirstOwners(ctx context.Context) (*[slot.Count]string, error) 
 // The map belongs to the callee. heard, which may be nil, is called about once a second while the arbiter answers. It
 // returns when ctx ends.
 func (a *Arbiter) Follow(ctx context.Context, each func(*slot.Map), heard func()) {
+	a.FollowOwners(ctx, each, func(time.Time) {
+		if heard != nil {
+			heard()
+		}
+	})
+}
+
+// FollowOwners is Follow, and gives heard the time at which the arbiter was asked. An answer or a change may have waited in a buffer
+// while this process was paused, so its arrival does not show that the arbiter is reachable.
+func (a *Arbiter) FollowOwners(ctx context.Context, each func(*slot.Map), heard func(askedAt time.Time)) {
 	for ctx.Err() == nil {
 		if err := a.follow(ctx, each, heard); err != nil && ctx.Err() == nil {
 			a.log.Warn("cannot watch slot owners in the arbiter; using the last known owners", "err", err)
@@ -229,7 +239,8 @@ func (a *Arbiter) Follow(ctx context.Context, each func(*slot.Map), heard func()
 	}
 }
 
-func (a *Arbiter) follow(ctx context.Context, each func(*slot.Map), heard func()) error {
+func (a *Arbiter) follow(ctx context.Context, each func(*slot.Map), heard func(time.Time)) error {
+	askedAt := time.Now()
 	rctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 	m, rev, err := a.owners(rctx)
 	cancel()
@@ -241,6 +252,8 @@ func (a *Arbiter) follow(ctx context.Context, each func(*slot.Map), heard func()
 	changes := a.cli.Watch(wctx, ownPrefix, clientv3.WithPrefix(), clientv3.WithRev(rev+1))
 	tell := func() { c := *m; each(&c) }
 	tell()
+	heard(askedAt)
+	nextRead := time.After(clock.UntilTick(time.Second))
 	for {
 		select {
 		case resp, ok := <-changes:
@@ -261,8 +274,9 @@ func (a *Arbiter) follow(ctx context.Context, each func(*slot.Map), heard func()
 				tell()
 			}
 			rev = max(rev, resp.Header.Revision)
-		case <-time.After(clock.UntilTick(time.Second)):
+		case <-nextRead:
 			// A watch that is cut off says nothing for long; a read finds out.
+			askedAt = time.Now()
 			rctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 			got, err := a.cli.Get(rctx, deploymentKey)
 			cancel()
@@ -273,9 +287,8 @@ func (a *Arbiter) follow(ctx context.Context, each func(*slot.Map), heard func()
 				// It was restored from a backup without a bump of its revision: the watch says nothing until it has caught up.
 				return fmt.Errorf("the arbiter is at revision %d, and was at %d before", got.Header.Revision, rev)
 			}
-			if heard != nil {
-				heard()
-			}
+			heard(askedAt)
+			nextRead = time.After(clock.UntilTick(time.Second))
 		case <-ctx.Done():
 			return nil
 		}

@@ -169,12 +169,12 @@ func (p *Place) Run(ctx context.Context) {
 	wg.Go(func() { p.followLosses(ctx) })
 	wg.Go(func() { p.followUsage(ctx) })
 	wg.Go(func() { p.repairAdoptions(ctx) })
-	heard := func() {
-		p.heard.Store(time.Now().UnixMilli())
+	heard := func(askedAt time.Time) {
+		p.heard.Store(askedAt.UnixMilli())
 		p.roundEnded(ctx, nil)
 	}
 	said := false
-	p.cfg.Arbiter.Follow(ctx, func(m *slot.Map) {
+	p.cfg.Arbiter.FollowOwners(ctx, func(m *slot.Map) {
 		back := keepNewer(m, p.owners.Load())
 		if back > 0 && !said {
 			p.cfg.Log.Error("the arbiter reports an older state than before, so it was restored from a backup; using the last known state; next: lockstep region restored --context FILE", "slots", back)
@@ -182,7 +182,6 @@ func (p *Place) Run(ctx context.Context) {
 		said = back > 0
 		p.restored.Store(said)
 		p.owners.Store(m)
-		heard()
 		p.mu.Lock()
 		close(p.changed)
 		p.changed = make(chan struct{})
