@@ -116,7 +116,7 @@ func (g *group) collect(m *merge, key []byte, limit int) error {
 func (c *comparer) join(ctx context.Context, theirs, ours *merge) error {
 	return c.pairUp(ctx, theirs, ours, func() {
 		c.count()
-		if c.book.Observe != nil {
+		if c.book != nil && c.book.Observe != nil {
 			c.book.Observe(c.o.list(), c.t.list())
 		}
 		for _, r := range c.t.takeUnmatchable() {
