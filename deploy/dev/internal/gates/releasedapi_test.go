@@ -91,7 +91,7 @@ func TestHTTPAPIChanges(t *testing.T) {
 	for want, change := range map[string]edit{
 		"sidecar: POST /ids\n": {sidecar, `"/ids":`, `"/new-ids":`},
 		"sidecar: GET /accounts/{id}, response 200 .failed_region\n":       {sidecar, `"failed_region":`, `"lost_region":`},
-		"operator: GET /buyers/{id}, response 200 .debt of type integer\n": {operator, `debt: {$ref: "#/components/schemas/Amount"}`, `debt: {type: string}`},
+		"operator: GET /buyers/{id}, response 200 .debt of type integer\n": {operator, ` debt: {$ref: "#/components/schemas/Amount"}`, ` debt: {type: string}`},
 		"operator: GET /audit, query parameter limit\n":                    {"participants/internal/payments/openapi/components.yaml", "{name: limit,", "{name: size,"},
 	} {
 		after, err := httpAPI(t.Context(), editedCopy(t, slices.Compact(slices.Clone(files)), change))
