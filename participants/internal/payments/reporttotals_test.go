@@ -52,6 +52,17 @@ func TestALargeDeploymentsReportsStartFromStoredTotals(t *testing.T) {
 	}
 }
 
+func TestAnUndoneRemittanceKeepsTheAgeOfAReceivableInALargeDeployment(t *testing.T) {
+	d := withSales(t, "1")
+	d.reports.LargeFrom = 1
+	d.step()
+	equal(t, "the remittance", d.adjust(jsonBody{"type": "remittance", "channel": "cheap", "currency": "CNY", "amount": 1000}), 200)
+	d.endDay(0, 200, "")
+	d.storeTotals()
+	equal(t, "its undoing", d.adjust(jsonBody{"type": "remittance", "channel": "cheap", "currency": "CNY", "amount": -1000}), 200)
+	d.private("GET /reports/"+dayNumbered(1), "", 200, `"amount":1000,"since":"`+today+`"`)
+}
+
 func TestAStoredDayHidesNoFaultOfTheBooks(t *testing.T) {
 	d := withSales(t, "1")
 	d.reports.LargeFrom = 1

@@ -2,6 +2,7 @@ package payments
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -12,6 +13,7 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/participants/internal/channel"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/dayend"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/gateway"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/history"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/store"
@@ -279,6 +281,35 @@ func TestAChangedZoneOfTheStatementsKeepsTheConfirmedSales(t *testing.T) {
 	must(t, err)
 	d.private("POST /day-end", `{"day":"`+dayNumbered(-1)+`","settle":false}`, 200, "")
 	d.openCases()
+}
+
+func TestAnAdjustmentDuringAComparisonHidesNoChangedLine(t *testing.T) {
+	d := withSales(t)
+	line := d.list(&troubledSale{id: "unknown"}, "SALE", 0, 6600)
+	d.endDay(0, 200, "")
+	short := d.bankCases("short 6600")["short 6600"]
+	line.amount = 660
+	payments := &interruptedPayments{Payments: d.dayEnd.Payments}
+	payments.interrupt = func() {
+		equal(t, "the credit", d.adjust(jsonBody{"case": short, "merchant": "shop", "amount": 6600}), 200)
+	}
+	d.dayEnd.Payments = payments
+	d.endDay(0, 200, "")
+	d.bankCases("revised -5940")
+}
+
+// interruptedPayments runs a function once, after a comparison has listed the cases and when it investigates the first.
+type interruptedPayments struct {
+	dayend.Payments
+	interrupt func()
+}
+
+func (p *interruptedPayments) OwnPayment(ctx context.Context, merchant, id string) (*gateway.Payment, error) {
+	if interrupt := p.interrupt; interrupt != nil {
+		p.interrupt = nil
+		interrupt()
+	}
+	return p.Payments.OwnPayment(ctx, merchant, id)
 }
 
 func TestAnUnknownOrderIsADuplicateInWhicheverStatementIsComparedLater(t *testing.T) {
