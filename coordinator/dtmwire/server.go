@@ -17,6 +17,8 @@ import (
 	"strings"
 	"time"
 
+	"golang.org/x/time/rate"
+
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
 	"github.com/lockstep-tx/lockstep/region/slot"
@@ -77,12 +79,16 @@ type Server struct {
 	// Global: there is an arbiter, so that a decision can be durable there (branch header Lockstep-Durability).
 	// GlobalDefault: it is where the client does not say. Set them before serving.
 	Global, GlobalDefault bool
-	engine                Engine
-	topics                *Topics
-	allow                 URLChecker
-	lim                   Limits
-	log                   *slog.Logger
-	now                   func() time.Time
+	// GlobalInEveryMode lets sagas, workflows and XA ask for global durability too. Set it before serving.
+	GlobalInEveryMode bool
+	engine            Engine
+	topics            *Topics
+	allow             URLChecker
+	lim               Limits
+	log               *slog.Logger
+	now               func() time.Time
+	// irreversibleWarnings limits the warning about steps without a compensation.
+	irreversibleWarnings rate.Sometimes
 
 	// AuditTopic is told of every request to change a topic and how it ended: act is subscribe, unsubscribe or delete
 	// topic; url is empty at a delete. nil tells nobody. Set it before the first request.
@@ -94,7 +100,8 @@ func New(e Engine, kv engine.KV, allow URLChecker, lim Limits, now func() time.T
 	if log == nil {
 		log = slog.New(slog.DiscardHandler)
 	}
-	return &Server{engine: e, topics: NewTopics(kv), allow: allow, lim: lim.withDefaults(), now: now, log: log}
+	return &Server{engine: e, topics: NewTopics(kv), allow: allow, lim: lim.withDefaults(), now: now, log: log,
+		irreversibleWarnings: rate.Sometimes{Interval: time.Minute}}
 }
 
 // hotSlots is how many slots the gids of one second fall into: transactions that are written together then share
@@ -201,7 +208,7 @@ func (s *Server) submitWorkflow(ctx context.Context, g *global) error {
 	if err := checkGid(g.Gid); err != nil {
 		return err
 	}
-	ev := txn.EndWorkflow{Reason: g.ReqExtra["rollback_reason"], Result: g.ReqExtra["result"]}
+	ev := txn.EndWorkflow{Reason: clipReason(g.ReqExtra["rollback_reason"]), Result: g.ReqExtra["result"]}
 	switch g.ReqExtra["status"] {
 	case "succeed":
 		ev.Commit = true
@@ -222,16 +229,14 @@ func (s *Server) abort(ctx context.Context, g *global) error {
 	if !ok && g.TransType != "" {
 		return invalid("trans_type", "unknown trans type: %q; it is one of tcc, saga, msg, xa, workflow", g.TransType)
 	}
-	reason := g.RollbackReason
-	if len(reason) > reasonBytesMax {
-		reason = reason[:reasonBytesMax]
-	}
-	_, err := s.do(ctx, engine.Request{Gid: txn.Gid(g.Gid), Event: txn.Abort{Mode: mode, Reason: toValid(reason)}, Want: engine.WantOption}, verbAbort)
+	_, err := s.do(ctx, engine.Request{Gid: txn.Gid(g.Gid), Event: txn.Abort{Mode: mode, Reason: clipReason(g.RollbackReason)}, Want: engine.WantOption}, verbAbort)
 	return err
 }
 
 // reasonBytesMax bounds a rollback reason; a longer one is cut, never refused (D34).
 const reasonBytesMax = 4096
+
+func clipReason(reason string) string { return toValid(reason[:min(len(reason), reasonBytesMax)]) }
 
 // register adds a branch or a workflow's step.
 func (s *Server) register(ctx context.Context, b *branch) error {

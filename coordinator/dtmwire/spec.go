@@ -50,13 +50,18 @@ func (s *Server) spec(ctx context.Context, g *global, submit bool) (txn.Spec, er
 	if err := txn.FitsGlobal(&sp); err != nil {
 		return sp, invalid("steps", "%v", err)
 	}
+	if sp.MayAbortAfterIrreversibleStep() {
+		s.irreversibleWarnings.Do(func() {
+			s.log.Warn("a saga has a timeout or retry limit, and a step without a compensation; it can be rolled back although that step has run; see docs/adopt-from-dtm.md", "gid", g.Gid)
+		})
+	}
 	return sp, s.checkBranches(g.Gid, sp.Branches)
 }
 
 // DurabilityHeader is the branch header by which DTM's clients say where the decision shall be durable: regional or global.
 const DurabilityHeader = "Lockstep-Durability"
 
-// durability reads the header. In the modes in which work is done before the decision, global cannot be kept.
+// durability reads the header. In the modes in which work is done before the decision, global needs --survive region.
 func (s *Server) durability(mode txn.Mode, headers map[string]string) (txn.Durability, error) {
 	word := ""
 	for k, v := range headers {
@@ -74,8 +79,8 @@ func (s *Server) durability(mode txn.Mode, headers map[string]string) (txn.Durab
 		return 0, invalid("branch_headers", "%s: %q is neither regional nor global", DurabilityHeader, word)
 	case !s.Global:
 		return 0, invalid("branch_headers", "%s: global needs an arbiter, and this coordinator has none (--regions-file); ask for regional", DurabilityHeader)
-	case !fits:
-		return 0, invalid("branch_headers", "%s: in a %s work is done before the decision, so that it cannot be global; ask for regional, or use TCC", DurabilityHeader, mode)
+	case !fits && !s.GlobalInEveryMode:
+		return 0, invalid("branch_headers", "%s: in a %s work is done before the decision, so that it cannot be global without --survive region; ask for regional, or use TCC", DurabilityHeader, mode)
 	}
 	return txn.Global, nil
 }

@@ -218,10 +218,15 @@ func (r *Runner) arrive(ctx context.Context, moves []Move) {
 	read := time.Since(start)
 	moves, came = r.wantedFirst(moves, came)
 	held, records := map[int]bool{}, 0
+	firstBatch := func(all []Arrival) []Arrival { return all[:min(arriveAtOnce, len(all))] }
+	reading := readLive(ctx, firstBatch(came))
 	for len(came) > 0 {
-		n := min(arriveAtOnce, len(came))
+		n := len(firstBatch(came))
+		reading.Wait()
+		reading = readLive(ctx, firstBatch(came[n:])) // The next batch is read while this one is imported.
 		h, k := r.takeArrived(ctx, moves[:n], came[:n], generation)
 		maps.Copy(held, h)
+		clear(came[:n]) // Their encoded records need no memory any more.
 		records, moves, came = records+k, moves[n:], came[n:]
 	}
 	if len(held) > 0 {
@@ -235,6 +240,21 @@ func (r *Runner) arrive(ctx context.Context, moves []Move) {
 			}
 		}
 	})
+}
+
+// readLive starts to complete the arrivals that have ReadLive.
+func readLive(ctx context.Context, came []Arrival) *sync.WaitGroup {
+	var reads sync.WaitGroup
+	for i := range came {
+		if arrival := &came[i]; arrival.Err == nil && arrival.ReadLive != nil {
+			reads.Go(func() {
+				readCtx, cancel := context.WithTimeout(ctx, arrivalsTimeout)
+				defer cancel()
+				arrival.Live, arrival.Err = arrival.ReadLive(readCtx)
+			})
+		}
+	}
+	return &reads
 }
 
 func slotsOf(moves []Move) []int {

@@ -41,6 +41,7 @@ func (c *Core) call(e *entry, inv txn.Invoke) *Call {
 		AccountSlot: e.slot.n, AccountEpoch: e.slot.epoch,
 		OpWord: inv.Op.String(), Attempt: inv.Attempt, Protocol: s.Opt.Protocol, Headers: s.Opt.Headers, Timeout: s.RequestTimeout(),
 		Global: s.Opt.Durability == txn.Global, Native: s.Digest != "", BegunAt: s.BegunAt, homeChanges: c.homes.count,
+		isStep: s.IsKeptStepwise(),
 	}
 	if inv.Op == txn.OpQuery || inv.Op == txn.OpCallback {
 		call.URL = s.QueryURL
@@ -108,10 +109,10 @@ func (c *Core) Replied(at int64, r CallResult) {
 		c.out.StaleSlots = append(c.out.StaleSlots, hs.n)
 	}
 	if r.Outcome != txn.Deferred {
-		e.tx.Timeline.Add(record.Attempt{
+		e.tx.Timeline.AddWithin(record.Attempt{
 			Branch: r.Call.Branch, Op: r.Call.Op, Number: r.Call.Attempt, StartedAt: at - r.Took.Milliseconds(),
 			Took: r.Took, Outcome: r.Outcome, Text: txn.Clip(r.Text),
-		})
+		}, c.attemptsMax(e))
 	}
 	r.Outcome = mutated(r.Call.Op, r.Outcome)
 	c.step(at, e, txn.Reply{

@@ -27,6 +27,8 @@ type Limits struct {
 	BatchOps int
 	// BatchBytes bounds a batch. Defaults to 1 MiB.
 	BatchBytes int
+	// OpenBytesMax bounds the undecided global sagas and workflows of all slots together. 0 means no bound.
+	OpenBytesMax int64
 }
 
 // WithDefaults fills the zero fields.
@@ -90,6 +92,7 @@ type Core struct {
 	// owner and orphans are nil without regions; see strict.go.
 	owner   func(n int) (slot.Owner, bool)
 	orphans orphanFinder
+	open    openRecords
 }
 
 // heldSlot is a slot that this process holds or is about to hold.
@@ -120,6 +123,8 @@ type heldSlot struct {
 	withheld bool
 	// rebuilt: the slot may have rebuilt transactions that are in doubt.
 	rebuilt bool
+	// openBytes is the sum of its entries' openBytes.
+	openBytes int64
 }
 
 // entry is one transaction in memory.
@@ -143,8 +148,12 @@ type entry struct {
 	paused []pausedCall
 	// original is the failed region's record of a transaction that was rebuilt from its participants. It is not stored.
 	original *txn.State
-	// keptOpen counts the branches that this holder has stored in the arbiter before the decision.
-	keptOpen int
+	// saves counts the Saves under this holder. keptOpen is the openVersion that this holder has stored in the arbiter.
+	saves, keptOpen int
+	// protectedAt is the version that must be durable before a saga or workflow from before the switch counts as protected.
+	protectedAt int
+	// openBytes is what it counts against Limits.OpenBytesMax.
+	openBytes int64
 	// isInherited means that the record comes from a store or another coordinator, so it may not count every call that was sent.
 	isInherited bool
 	// isAwaited means that a client has asked for the decided transaction, so none of its work waits; see sharing.go.
@@ -308,6 +317,9 @@ func (c *Core) Apply(at int64, p *pending) {
 			if err == nil {
 				event, err = c.boundLoss(hs.n, event)
 			}
+			if err == nil && globally(event) {
+				err = c.admitGlobal(mode)
+			}
 			if refusal, ok := errors.AsType[*txn.Error](err); ok {
 				refusal.Gid = p.req.Gid
 			}
@@ -470,6 +482,9 @@ func (c *Core) step(at int64, e *entry, ev txn.Event, p *pending) {
 	next, effects, err := txn.Step(e.tx.State, ev)
 	bent(&next)
 	t.end(&next, effects, err)
+	if err == nil && p != nil && mayGrow(ev) {
+		err = requireRoom(&e.tx.State, &next)
+	}
 	if err != nil {
 		if c.isRecovering(e.slot.n) {
 			err = doubtUnknown(ev, err)
@@ -514,6 +529,8 @@ func (c *Core) perform(at int64, e *entry, effects []txn.Effect) {
 		switch effect := eff.(type) {
 		case txn.Save:
 			e.version++
+			e.saves++
+			e.countOpenBytes()
 			e.gates = append(e.gates, gate{version: e.version})
 			if effect.Finish {
 				c.enqueueShared(at, e)
@@ -525,7 +542,11 @@ func (c *Core) perform(at int64, e *entry, effects []txn.Effect) {
 		case txn.Wake:
 			// The timer is set from the state below: an event that changes nothing emits no wake, and must not lose one.
 		case txn.Invoke, txn.Answer:
-			if _, answers := eff.(txn.Answer); e.saved < e.version && !(answers && mutant.On(mutant.AckBeforeStore)) {
+			_, answers := eff.(txn.Answer)
+			if !answers && e.isUnconfirmed() {
+				c.perform(at, e, []txn.Effect{txn.Save{}})
+			}
+			if e.saved < e.version && !(answers && mutant.On(mutant.AckBeforeStore)) {
 				g := e.lastGate()
 				g.effects = append(g.effects, gated{effect: eff, upTo: c.seq})
 			} else {

@@ -38,9 +38,12 @@ func (c *Core) arbitrate(e *entry) {
 	}
 	err := e.tx.Close()
 	d := GlobalDecision{Slot: hs.n, Gid: e.tx.State.Gid, Epoch: hs.epoch, Generation: hs.generation, Body: e.tx.Closed}
+	if !isFixedAtBegin(&e.tx.State) {
+		d.OpenTerm = hs.term
+	}
 	if err == nil && !e.tx.State.Phase.Decided() {
-		d.OpenBranches, d.OpenTerm = len(e.tx.State.Branches), hs.term
-		d.Body, err = e.tx.Encode()
+		d.OpenVersion, d.OpenBranches, d.OpenTerm = e.openVersion(), len(e.tx.State.Branches), hs.term
+		d.Body, err = e.tx.EncodeOpen(hs.epoch)
 	}
 	if err != nil {
 		panic(fmt.Sprintf("encode %q: %v", e.tx.State.Gid, err)) // our own state: a bug, not input
@@ -62,8 +65,8 @@ func (c *Core) Arbitrated(at int64, d Deciding, stands []byte) {
 		return
 	}
 	e.asked = false
-	if d.OpenBranches > 0 && stands == nil {
-		e.keptOpen = d.OpenBranches
+	if d.OpenVersion > 0 && stands == nil {
+		e.keptOpen, e.tx.KeptEpoch = d.OpenVersion, d.Epoch
 		c.enqueue(e)
 		return
 	}

@@ -57,7 +57,11 @@ func (c *Core) reloaded(at int64, hs *heldSlot, tx *record.Tx) *entry {
 		// What is in the store was begun here or came under a seal: this epoch may decide it (G4).
 		e.tx.State.Epoch = hs.epoch
 	}
+	if e.tx.State.Mode.IsStepwise() && c.open.isReloadingMany(at) {
+		e.tx.State = txn.Staggered(e.tx.State, at)
+	}
 	given(&e.tx.State)
+	e.countOpenBytes()
 	hs.txs[e.tx.State.Gid] = e
 	hs.withheld = hs.withheld || e.tx.State.AbortWithheld()
 	hs.rebuilt = hs.rebuilt || e.tx.State.IsRebuiltInDoubt()
@@ -68,6 +72,8 @@ func (c *Core) reloaded(at int64, hs *heldSlot, tx *record.Tx) *entry {
 		c.perform(at, e, []txn.Effect{txn.Save{Decision: true}})
 	case e.tx.State.Phase.Decided():
 		c.out.Rows = append(c.out.Rows, rowOf(e))
+	case e.isUnconfirmed() && e.tx.State.Stopped && !e.tx.State.InDoubt:
+		c.perform(at, e, []txn.Effect{txn.Save{}})
 	}
 	if !e.tx.State.Phase.Finished() && !forgotten(e.tx.State.Phase) {
 		e.tx.Timeline.Takeovers = append(e.tx.Timeline.Takeovers, record.Takeover{At: at, Holder: c.holder})
@@ -251,8 +257,11 @@ func (c *Core) adopt(at int64, e *entry, p *pending, ad Adopt) {
 		return
 	}
 	if c.isStrict(e.slot.n) && ad.Tx.State.Opt.Durability != txn.Global {
-		p.finish(answer{err: refuseInStrictEpoch("the import of a regional transaction")})
-		return
+		ad.Tx.State.Opt.Durability, ad.Tx.State.Gid = txn.Global, p.req.Gid
+		if err := c.admitImport(&ad.Tx.State); err != nil {
+			p.finish(answer{err: err})
+			return
+		}
 	}
 	// The events are numbered here, under this slot's epoch: the bytes that came with it are not those.
 	e.tx = record.Tx{State: ad.Tx.State, Timeline: ad.Tx.Timeline}

@@ -263,6 +263,8 @@ type Call struct {
 
 	// homeChanges is homeChanges.count when the call was made.
 	homeChanges uint64
+	// isStep marks an action or callback of an undecided global saga or workflow.
+	isStep bool
 }
 
 // BegunMark returns the value of the header Lockstep-Begun, or "". An unknown time becomes the earliest one for a confirm

@@ -26,10 +26,14 @@ type GlobalDecision struct {
 	Epoch      uint64
 	Generation int64
 	Body       []byte
-	// OpenBranches is 0 for a decision. Otherwise Body is an undecided record with so many branches, from the holder with OpenTerm.
-	// Regions.Decide then returns nil unless a decision is stored.
+	// OpenVersion is 0 for a decision. Otherwise Body is an undecided record, and Regions.Decide returns nil unless a decision is stored.
+	// A holder's later record of a transaction has a higher version.
+	OpenVersion int
+	// OpenBranches is the number of branches in an undecided record.
 	OpenBranches int
-	OpenTerm     Term
+	// OpenTerm is the holder's term. The write fails with ErrOutdated if a later holder has stored an undecided record.
+	// It is 0 for a decision that no such record can make wrong.
+	OpenTerm Term
 }
 
 // Move is a slot that leaves this region or comes to it.
@@ -94,6 +98,8 @@ type Arrival struct {
 	// Live are the live records that came with a seal of another region. Under a forced seal they are those that are decided
 	// and not finished, and those that are in doubt.
 	Live [][]byte
+	// ReadLive, unless it is nil, returns the records that replace Live. It reads one slot, so many open records need no long request.
+	ReadLive func(context.Context) ([][]byte, error)
 	// Own is the end of this region's own last epoch of the slot before: where its chain goes on. Zero where there was none.
 	Own record.Head
 	// Cut says that this epoch ended by force. Own counts then though it is zero: nobody had heard any event of the chain.

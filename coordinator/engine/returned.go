@@ -30,6 +30,10 @@ func (c *Core) returned(at int64, e *entry, p *pending, theirs *record.Tx) {
 		p.finish(answer{reply: e.reply()})
 		return
 	}
+	if s.IsKeptStepwise() && theirs.State.IsKeptStepwise() && (e.tx.KeptEpoch != 0 || !s.InDoubt) {
+		c.returnedStepwise(at, e, p, theirs)
+		return
+	}
 	if s.Phase != txn.PhaseNone && s.InDoubt {
 		e.waiting = append(e.waiting, p)
 		c.learnt(at, e, theirs)
@@ -51,6 +55,22 @@ func (c *Core) returned(at int64, e *entry, p *pending, theirs *record.Tx) {
 	}
 	p.finish(answer{reply: e.reply(), err: differs(s, &theirs.State)})
 	c.readdress(at, e, theirs.State)
+}
+
+// returnedStepwise takes back a global saga or workflow that is undecided on both sides. The record here comes from the arbiter, which
+// stored every step before the failed region did, so the returned one adds no progress.
+//
+// It does end a doubt, unless it is from an earlier loss. It proves that the failed region still ran the transaction through the
+// arbiter, so the record here is current. An abort instead could refund a saga whose irreversible step has run.
+func (c *Core) returnedStepwise(at int64, e *entry, p *pending, theirs *record.Tx) {
+	e.waiting = append(e.waiting, p)
+	effects := []txn.Effect{txn.Answer{Milestone: txn.Accepted}}
+	if isCurrent := !theirs.State.InDoubt && theirs.KeptEpoch >= e.tx.KeptEpoch; e.tx.State.InDoubt && isCurrent {
+		e.tx.State.InDoubt = false
+		given(&e.tx.State)
+		effects = slices.Insert(effects, 0, txn.Effect(txn.Save{}))
+	}
+	c.perform(at, e, effects)
 }
 
 // learnt ends a doubt by the record of the region that was lost: it has every branch.

@@ -57,6 +57,8 @@ type Config struct {
 	LossBound LossBound
 	// WaitingCalls is the Invoker's, or nil if no call may wait.
 	WaitingCalls CallFlusher
+	// CheckOpenFormat fails while some coordinator may not read record.OpenFormat. It must not block, and may be nil.
+	CheckOpenFormat func() error
 }
 
 func (c Config) withDefaults() Config {
@@ -174,6 +176,7 @@ func NewRunner(cfg Config, store Store, journal Journal, invoker Invoker, forwar
 	r.losing.settlements = make(chan struct{}, settlementsAtOnce)
 	r.core = NewCore(cfg.Self.ID, cfg.Limits, r.known)
 	r.core.defaults = cfg.Defaults
+	r.core.open.checkFormat = cfg.CheckOpenFormat
 	r.core.sharing.holdsCalls = cfg.WaitingCalls != nil
 	if cfg.Regions != nil {
 		r.core.recovering = r.recovering
@@ -341,7 +344,7 @@ func (r *Runner) loop(ctx context.Context) error {
 func (r *Runner) perform(at int64) {
 	out := r.core.Drain()
 	for _, c := range out.Calls {
-		r.invoker.Start(c, r.called)
+		r.startCall(c)
 	}
 	if out.FlushCalls && r.cfg.WaitingCalls != nil {
 		r.cfg.WaitingCalls.Flush()

@@ -3,7 +3,6 @@ package engine
 import (
 	"context"
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
@@ -71,10 +70,6 @@ func (c *Core) requireHomes(homes string, moved txn.Error) error {
 func (c *Core) requireGlobal(spec *txn.Spec) error {
 	spec.Opt.Durability = txn.Global
 	switch {
-	case spec.Mode == txn.ModeXA:
-		return refuseInStrictEpoch("an XA transaction, because the arbiter cannot hold its progress")
-	case spec.Mode != txn.ModeTCC && spec.Mode != txn.ModeMsg:
-		return refuseInStrictEpoch("a " + spec.Mode.String() + " transaction, because the arbiter cannot hold its progress")
 	case txn.FitsGlobal(spec) != nil:
 		return refuseInStrictEpoch(fmt.Sprintf("a transaction whose branches exceed %d bytes", txn.GlobalBytesMax))
 	case c.global != nil:
@@ -87,25 +82,11 @@ func refuseInStrictEpoch(what string) error {
 	return &txn.Error{Code: txn.CodeInvalid, Text: "--survive region refuses " + what + "; nothing was started; use a deployment without that flag"}
 }
 
-// mustKeepOpen reports whether an undecided transaction must go to the arbiter before its next save. Answers and tries wait for that save.
-//
-// A survivor needs no record of an Execute whose tries it can find. But it must check a prepared message back, cancel the
-// tries that no participant lists, and abort a transaction whose client might continue it with only some of its branches.
-func (c *Core) mustKeepOpen(e *entry) bool {
-	s := &e.tx.State
-	if s.Phase.Decided() || s.Opt.Durability != txn.Global || e.keptOpen == len(s.Branches) || !c.isStrict(e.slot.n) {
-		return false
-	}
-	return s.Phase == txn.PhasePrepared || slices.ContainsFunc(s.Branches, func(b txn.Branch) bool {
-		return b.Try != "" && (c.orphans == nil || !c.orphans.FindsOrphans(b.Try))
-	})
-}
-
 // isProtected reports whether the loss of this region would lose nothing of a transaction, once the journal has replicated.
 func (c *Core) isProtected(e *entry) bool {
 	s := &e.tx.State
 	isFromBefore := s.Phase.Decided() && !e.arbitrated && e.tx.Decision.Seq != 0 // A restore of the arbiter may have lost its decision.
-	return e.journal || isCanary(s.Mode, s.Labels) || s.Opt.Durability == txn.Global && !s.InDoubt && !isFromBefore && !c.mustKeepOpen(e)
+	return e.journal || isCanary(s.Mode, s.Labels) || s.Opt.Durability == txn.Global && !s.InDoubt && !isFromBefore && !c.lacksOpenRecord(e)
 }
 
 func isCanary(mode txn.Mode, labels map[string]string) bool {

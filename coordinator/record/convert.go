@@ -126,6 +126,9 @@ func decodeState(c *recordpb.Closed, p *recordpb.Progress, s *txn.State) error {
 	for i, b := range c.Branches {
 		s.Branches[i] = BranchFromPB(b)
 		if p.Branches == nil {
+			if err := readStepStatus(b, &s.Branches[i]); err != nil {
+				return err
+			}
 			continue
 		}
 		bp := p.Branches[i]

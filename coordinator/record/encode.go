@@ -116,6 +116,9 @@ func encodeClosed(s *txn.State) ([]byte, error) {
 	for i := range s.Branches {
 		at := e.open(8)
 		e.branch(s.AsDecided(i))
+		if s.Phase.Decided() && s.IsGlobalStepwise() {
+			e.stepStatus(&s.Branches[i])
+		}
 		e.shut(at)
 	}
 	for i := range s.Steps {

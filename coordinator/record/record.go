@@ -153,16 +153,20 @@ const AttemptsMax = 64
 
 // Add appends an attempt. When the timeline is full the oldest of its later half goes, so that the beginning of the
 // story stays. The receiver's slices are not shared with copies made before.
-func (t *Timeline) Add(a Attempt) {
-	if len(t.Attempts) < AttemptsMax {
+func (t *Timeline) Add(a Attempt) { t.AddWithin(a, AttemptsMax) }
+
+// AddWithin is Add for a timeline of at most limit attempts, which must be at least 2.
+func (t *Timeline) AddWithin(a Attempt, limit int) {
+	if len(t.Attempts) < limit {
 		t.Attempts = append(t.Attempts, a)
 		return
 	}
-	kept := make([]Attempt, 0, AttemptsMax)
-	kept = append(kept, t.Attempts[:AttemptsMax/2]...)
-	kept = append(kept, t.Attempts[AttemptsMax/2+1:]...)
+	dropped := len(t.Attempts) + 1 - limit
+	kept := make([]Attempt, 0, limit)
+	kept = append(kept, t.Attempts[:limit/2]...)
+	kept = append(kept, t.Attempts[limit/2+dropped:]...)
 	t.Attempts = append(kept, a)
-	t.Dropped++
+	t.Dropped += dropped
 }
 
 // Tx is a transaction with its story and the numbers of its events: what a record holds.
@@ -181,6 +185,8 @@ type Tx struct {
 	Trimmed bool
 	// Request identifies the request of a trimmed transaction; nil if it was not kept.
 	Request *txn.RequestSum
+	// KeptEpoch is the epoch in which the arbiter last stored this undecided saga or workflow, or 0.
+	KeptEpoch uint64
 }
 
 // Encode gives the record's bytes. It fills Closed where the state is decided and Progress where it is finished, if
@@ -211,6 +217,10 @@ func (t *Tx) EncodeReply() ([]byte, error) {
 	e.data(2, progress)
 	e.header(3, t.Decision, t.DecisionEpoch)
 	e.header(4, t.Finish, t.FinishEpoch)
+	if t.State.IsKeptStepwise() {
+		e.uint(keptEpochField, t.KeptEpoch)
+		e.uint(versionField, OpenFormat)
+	}
 	return e.b, e.err
 }
 
@@ -238,7 +248,12 @@ func Decode(b []byte) (*Tx, error) {
 	if err := proto.Unmarshal(b, rec); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrCorrupt, err)
 	}
-	return FromParts(rec.Closed, rec.Progress, headOf(rec.Decision), headOf(rec.Finish), rec.Decision.GetEpoch(), rec.Finish.GetEpoch())
+	t, err := FromParts(rec.Closed, rec.Progress, headOf(rec.Decision), headOf(rec.Finish), rec.Decision.GetEpoch(), rec.Finish.GetEpoch())
+	if err != nil {
+		return nil, err
+	}
+	t.KeptEpoch = rec.KeptEpoch
+	return t, nil
 }
 
 // FromParts puts a transaction together from its two parts, as the journal keeps them. progress may be nil for a

@@ -20,11 +20,11 @@ func TestNewerFormatIsNotReportedAsCorrupt(t *testing.T) {
 	}
 	decodeRecord := func(r *recordpb.Record) error { _, err := Decode(encode(r)); return err }
 	decodeEvent := func(raw []byte) error { _, err := DecodeEvent(raw); return err }
-	closed := encode(&recordpb.Closed{FormatVersion: 4})
+	closed := encode(&recordpb.Closed{FormatVersion: 5})
 	for name, err := range map[string]error{
-		"record":                        decodeRecord(&recordpb.Record{FormatVersion: 4}),
+		"record":                        decodeRecord(&recordpb.Record{FormatVersion: 5}),
 		"closed part":                   decodeRecord(&recordpb.Record{Closed: closed}),
-		"progress part":                 decodeRecord(&recordpb.Record{Progress: encode(&recordpb.Progress{FormatVersion: 4})}),
+		"progress part":                 decodeRecord(&recordpb.Record{Progress: encode(&recordpb.Progress{FormatVersion: 5})}),
 		"event of a new kind":           decodeEvent(encode(&recordpb.Event{FormatVersion: 2, Kind: 9})),
 		"event body":                    decodeEvent(encode(&recordpb.Event{Body: closed})),
 		"event that does not unmarshal": decodeEvent(append(encode(&recordpb.Event{FormatVersion: 2}), 0xff)),

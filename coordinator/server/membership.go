@@ -62,6 +62,7 @@ func (s *Server) updateMembership(ctx context.Context) error {
 	case dep.WasRemoved(s.cfg.Region):
 		return fmt.Errorf("region %s: %w", s.cfg.Region, arbiter.ErrRemoved)
 	}
+	r.recordFormat.Store(int64(dep.RecordFormat))
 	// A newer CLI may have initialized a deployment of older coordinators.
 	record.SetFormat(min(dep.RecordFormat, r.replica.CommonRecordFormat()))
 	file := withoutRemoved(current, &dep)
@@ -81,6 +82,22 @@ func (s *Server) updateMembership(ctx context.Context) error {
 	r.place.SetRegions(dep, file)
 	s.log.Info("the deployment's regions changed", "regions", dep.Members())
 	return unlisted
+}
+
+// checkOpenFormat is engine.Config.CheckOpenFormat. A region that does not answer is not assumed to be older: it would refuse
+// such records, and sagas must begin while it is down.
+func (s *Server) checkOpenFormat() error {
+	r := s.regions
+	if r == nil {
+		return nil
+	}
+	if common := r.replica.CommonRecordFormat(); common != 0 && common < record.OpenFormat {
+		return errors.New("a coordinator runs an older release; upgrade it")
+	}
+	if max(int(r.recordFormat.Load()), r.place.Deployment().RecordFormat) < record.OpenFormat {
+		return errors.New("the deployment uses an older record format; upgrade every coordinator, and then run lockstep region upgrade-format")
+	}
+	return nil
 }
 
 // commonRecordFormat returns the newest record format that all members of a view read, or 0 if that is unknown.

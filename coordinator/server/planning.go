@@ -14,6 +14,6 @@ func (s *Server) newPlanner() *planning.Planner {
 		Region: s.cfg.Region, Owners: p.Owners, Participants: p.Registry().Table, HTTP: s.regions.http, Log: s.log,
 		IsReplicated: s.invoker.IsReplicated, SkipCommitChecks: s.cfg.SkipCommitChecks, AllowNoTry: s.cfg.MissingTry == "allow",
 		WaitForLostBranches: s.cfg.WaitForLostBranches, ConfirmOwners: p.ConfirmOwners, ListPartlyPosted: s.regions.takeover.ListPartlyPosted,
-		IsReserved: s.regions.takeover.IsReserved, RequireRoute: p.RequireRoute,
+		IsReserved: s.regions.takeover.IsReserved, RequireRoute: p.RequireRoute, ConfirmAbsent: p.ConfirmAbsent,
 	}
 }

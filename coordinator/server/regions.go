@@ -68,6 +68,8 @@ type regions struct {
 	unreplicated *unreplicated.Tracker
 	// boundLiftedUntil is nil unless an operator has lifted --max-unreplicated-age.
 	boundLiftedUntil atomic.Pointer[time.Time]
+	// recordFormat is the deployment's, as last read.
+	recordFormat atomic.Int64
 
 	client   *clientv3.Client // the arbiter's
 	identity arbiter.Identity

@@ -297,7 +297,8 @@ func (s *Server) build(ctx context.Context) error {
 	tries := accountread.NewTries(s.tracer.Calls(s.invoker), sync.OnceValue(s.accountReader))
 	s.onClose(func() error { tries.Close(); return nil })
 	s.runner = engine.NewRunner(engine.Config{
-		Self: s.member, Limits: engine.Limits{LiveMax: c.LiveMax, UnsavedMax: c.UnsavedMax}, MemberTTL: c.MemberTtl, KeepFinished: c.KeepFinished,
+		Self: s.member, Limits: engine.Limits{LiveMax: c.LiveMax, UnsavedMax: c.UnsavedMax, OpenBytesMax: c.ArbiterBudgetMib << 20 / 2},
+		CheckOpenFormat: s.checkOpenFormat, MemberTTL: c.MemberTtl, KeepFinished: c.KeepFinished,
 		Regions: s.beyond(), Log: s.log, Observer: countedCalls{s.observer(s.metrics), s},
 		JournalGuard: journalGuard, Shards: s.engineShards(), LossBound: lossBound{s}, WaitingCalls: s.invoker,
 		Defaults: engine.Defaults{Timeout: c.TimeoutToFail, RequestTimeout: c.RequestTimeout, RetryInterval: c.RetryInterval},
@@ -319,7 +320,7 @@ func (s *Server) build(ctx context.Context) error {
 	guarded := s.traceRequests(&limited{Engine: scoped, rates: newRates(c.BeginsPerSecond), log: s.log, count: s.countRequest})
 	s.wire = dtmwire.New(guarded, s.regionStore().KV(), allow, dtmwire.Limits{BodyBytes: c.BodyBytesMax, Branches: c.BranchesMax, PayloadBytes: c.PayloadBytesMax, Wait: c.WaitMax}, s.clock.Now, s.log)
 	s.wire.Named, s.wire.Global, s.wire.GlobalDefault = s.regions != nil, s.regions != nil, c.Durability == "global"
-	s.wire.Registry = c.Registry != ""
+	s.wire.Registry, s.wire.GlobalInEveryMode = c.Registry != "", c.Survive == "region"
 	s.wire.AuditTopic = func(ctx context.Context, act, topic, url string, err error) {
 		admin.AuditOf(ctx, s.log, act, err, "topic", topic, "url", bare(url))
 	}

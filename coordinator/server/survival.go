@@ -205,11 +205,23 @@ func (s *Server) probeForReport(ctx context.Context, phase survival.Phase) (repo
 	if phase == survival.Entering {
 		var err error
 		report.EpochSum = survival.EpochSum(owners)
-		if report.Adopted, report.Protected, err = s.runner.Protected(ctx, owners); err != nil && ctx.Err() == nil {
+		if report.Adopted, report.Protected, err = s.protectedSlots(ctx, owners); err != nil && ctx.Err() == nil {
 			s.log.Warn("could not list the protected slots; retrying", "err", err)
 		}
 	}
 	return report
+}
+
+// protectedSlots is engine.Runner.Protected. It first has the arbiter store the sagas and workflows from before the switch.
+func (s *Server) protectedSlots(ctx context.Context, owners *slot.Map) (adopted, protected []int, _ error) {
+	dep, err := s.regions.arbiter.Deployment(ctx)
+	if err != nil {
+		return nil, nil, err
+	}
+	if err := s.runner.ProtectOpen(ctx, dep.RestoredEpoch); err != nil {
+		return nil, nil, err
+	}
+	return s.runner.Protected(ctx, owners)
 }
 
 // lacksStore reports whether this coordinator's etcd or a journal database takes no writes, which no recovery repairs.

@@ -2,6 +2,7 @@ package txn
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 )
 
@@ -222,6 +223,9 @@ func (w *work) startForward() {
 			if w.s.Branches[i].Try == "" {
 				one.Status, one.DoneAt = OpDone, w.at
 				again = true
+				if w.hasDependents(i) && !slices.Contains(w.effects, Effect(Save{})) { // Only an import gets here without a Save.
+					w.emit(Save{})
+				}
 				continue
 			}
 			one.InFlight = true

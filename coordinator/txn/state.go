@@ -68,8 +68,8 @@ type Durability uint8
 const (
 	// Regional: the region's etcd is the commit point.
 	Regional Durability = iota
-	// Global: a first-write-wins record in the arbiter is. For TCC and messages alone: in the other modes work is done
-	// before the decision.
+	// Global: a first-write-wins record in the arbiter is. A saga or workflow does its work before the decision, so the
+	// arbiter stores its progress too.
 	Global
 )
 
@@ -203,7 +203,7 @@ const ErrorBytesMax = 256
 const (
 	RegisteredMax      = 500
 	RegisteredBytesMax = 640 << 10
-	// GlobalBytesMax bounds them where the durability is global: the arbiter takes 64 KiB.
+	// GlobalBytesMax bounds them where the durability is global, except in a workflow.
 	GlobalBytesMax = 48 << 10
 )
 

@@ -203,7 +203,7 @@ func (w *work) hasRoom(more int) error {
 	for i := range w.s.Steps {
 		more += len(w.s.Steps[i].Branch) + len(w.s.Steps[i].Data)
 	}
-	if w.s.Opt.Durability == Global && more > GlobalBytesMax {
+	if hasGlobalLimit(w.s.Mode, &w.s.Opt) && more > GlobalBytesMax {
 		return w.s.refuse(CodeInvalid, "its branches have %d bytes together, at most %d are taken where the durability is global", more, GlobalBytesMax)
 	}
 	if more > RegisteredBytesMax {
@@ -214,7 +214,7 @@ func (w *work) hasRoom(more int) error {
 
 // FitsGlobal says why a transaction is too large for global durability; nil when it is not, or is regional.
 func FitsGlobal(sp *Spec) error {
-	if sp.Opt.Durability != Global {
+	if !hasGlobalLimit(sp.Mode, &sp.Opt) {
 		return nil
 	}
 	n := len(sp.Custom) + len(sp.QueryURL)

@@ -22,12 +22,18 @@ type Decision struct {
 	Epoch slot.Epoch
 	// Generation of the slot's decisions as it was when the holder took the slot; see Generation.
 	Generation int64
-	// Body is the closed transaction with the decision in it, at most DecisionBytesMax.
+	// Body is the closed transaction with the decision in it, at most ClosedBytesMax.
 	Body []byte
+	// Term, unless it is 0, is the holder's. The decision is then refused with ErrSuperseded if a later holder has stored an open record.
+	Term int64
 }
 
-// DecisionBytesMax bounds the closed transaction of a global decision.
-const DecisionBytesMax = 64 << 10
+const (
+	// ClosedBytesMax bounds the closed transaction of a global decision.
+	ClosedBytesMax = 1 << 20
+	// DecisionBytesMax is that bound in release 9021b94d and earlier.
+	DecisionBytesMax = 64 << 10
+)
 
 // Generation gives the number that every removal of decisions of a slot changes. A holder reads it after it has taken
 // the slot and before it reads the slot's records.
@@ -60,14 +66,14 @@ func (a *Arbiter) Generations(ctx context.Context) (map[int]int64, error) {
 }
 
 // Decide writes the decision if none stands, the slot is at its epoch and no decision of the slot was removed since
-// Generation was read. It gives the decision that stands, durable: the caller's, or the first one's. ErrEpoch and
-// ErrGeneration: nothing stands, nothing was written. Any other error: the outcome is unknown, and the caller must neither
+// Generation was read. It gives the decision that stands, durable: the caller's, or the first one's. ErrEpoch,
+// ErrGeneration and ErrSuperseded: nothing stands, nothing was written. Any other error: the outcome is unknown, and the caller must neither
 // confirm nor cancel; a later call settles it, whatever it wants to decide. Calls that come at once share a transaction.
 func (a *Arbiter) Decide(ctx context.Context, d Decision) ([]byte, error) {
-	if len(d.Body) == 0 || len(d.Body) > DecisionBytesMax {
-		return nil, fmt.Errorf("decide %q: the closed transaction has %d bytes, 1 to %d are possible", d.Gid, len(d.Body), DecisionBytesMax)
+	if len(d.Body) == 0 || len(d.Body) > ClosedBytesMax {
+		return nil, fmt.Errorf("decide %q: the closed transaction has %d bytes, 1 to %d are possible", d.Gid, len(d.Body), ClosedBytesMax)
 	}
-	return a.dec.do(ctx, d)
+	return a.dec.do(ctx, write{Decision: d})
 }
 
 // Decided reads a decision, linearizably; nil when none stands, which proves nothing while somebody may write it.
@@ -155,7 +161,7 @@ func (a *Arbiter) Remove(ctx context.Context, n int, epoch slot.Epoch, generatio
 
 func conditions(n int, epoch slot.Epoch, generation int64) []clientv3.Cmp {
 	return []clientv3.Cmp{
-		clientv3.Compare(clientv3.Value(epochKey(n)), "=", epochValue(epoch)),
+		isAtEpoch(n, epoch),
 		clientv3.Compare(clientv3.ModRevision(genKey(n)), "=", generation),
 	}
 }
@@ -179,7 +185,7 @@ type batcher struct {
 
 type deciding struct {
 	ctx  context.Context
-	d    Decision
+	d    write
 	done chan decided
 }
 
@@ -194,7 +200,7 @@ const (
 	sharedBytesMax = 1 << 20
 )
 
-func (b *batcher) do(ctx context.Context, d Decision) ([]byte, error) {
+func (b *batcher) do(ctx context.Context, d write) ([]byte, error) {
 	w := &deciding{ctx: ctx, d: d, done: make(chan decided, 1)}
 	b.mu.Lock()
 	b.waiting = append(b.waiting, w)
@@ -246,7 +252,7 @@ func (b *batcher) write(batch []*deciding) {
 	var wg sync.WaitGroup
 	for _, w := range batch {
 		wg.Go(func() {
-			body, err := b.a.decide(w.ctx, w.d)
+			body, err := b.a.unlessDecided(w.ctx, w.d)
 			w.done <- decided{body, err}
 		})
 	}
@@ -269,16 +275,18 @@ func (b *batcher) shared(batch []*deciding) bool {
 	var cmps []clientv3.Cmp
 	var ops []clientv3.Op
 	slots := map[int]Decision{}
-	for _, w := range batch {
+	firstOp := make([]int, len(batch))
+	for i, w := range batch {
 		if first, ok := slots[w.d.Slot]; ok && (first.Epoch != w.d.Epoch || first.Generation != w.d.Generation) {
 			return false
 		} else if !ok {
-			slots[w.d.Slot] = w.d
+			slots[w.d.Slot] = w.d.Decision
 			cmps = append(cmps, conditions(w.d.Slot, w.d.Epoch, w.d.Generation)...)
 		}
 		key := decKey(w.d.Slot, w.d.Gid)
 		cmps = append(cmps, clientv3.Compare(clientv3.CreateRevision(key), "=", 0))
-		ops = append(ops, clientv3.OpPut(key, string(w.d.Body)), clientv3.OpDelete(openKey(w.d.Slot, w.d.Gid)))
+		firstOp[i] = len(ops)
+		ops = append(ops, w.d.ops()...)
 	}
 	ctx, cancel := context.WithTimeout(batch[0].ctx, attemptTimeout)
 	defer cancel()
@@ -286,33 +294,25 @@ func (b *batcher) shared(batch []*deciding) bool {
 	if err != nil || !resp.Succeeded {
 		return false // each by itself finds out, also what this one may have written
 	}
-	for _, w := range batch {
-		w.done <- decided{body: w.d.Body}
+	for i, w := range batch {
+		body, err := w.d.result(resp.Responses[firstOp[i]])
+		w.done <- decided{body, err}
 	}
 	return true
 }
 
-// decide repeats one decision until its outcome is certain.
-func (a *Arbiter) decide(ctx context.Context, d Decision) ([]byte, error) {
-	stands, err := a.unlessDecided(ctx, d, clientv3.OpPut(decKey(d.Slot, d.Gid), string(d.Body)), clientv3.OpDelete(openKey(d.Slot, d.Gid)))
-	if stands == nil && err == nil {
-		return d.Body, nil
-	}
-	return stands, err
-}
-
-// unlessDecided makes writes under the conditions of a decision. If one is stored already, it returns that instead.
-func (a *Arbiter) unlessDecided(ctx context.Context, d Decision, writes ...clientv3.Op) ([]byte, error) {
+// unlessDecided repeats one write until its outcome is certain. If a decision is stored already, it returns that instead.
+func (a *Arbiter) unlessDecided(ctx context.Context, d write) ([]byte, error) {
 	key := decKey(d.Slot, d.Gid)
 	resp, err := a.settle(ctx, func(t clientv3.Txn) clientv3.Txn {
 		cmps := append(conditions(d.Slot, d.Epoch, d.Generation), clientv3.Compare(clientv3.CreateRevision(key), "=", 0))
-		return t.If(cmps...).Then(writes...).Else(clientv3.OpGet(key), clientv3.OpGet(epochKey(d.Slot)))
+		return t.If(cmps...).Then(d.ops()...).Else(clientv3.OpGet(key), clientv3.OpGet(epochKey(d.Slot)))
 	})
 	if err != nil {
 		return nil, fmt.Errorf("decide %q: %w", d.Gid, err)
 	}
 	if resp.Succeeded {
-		return nil, nil
+		return d.result(resp.Responses[0])
 	}
 	if kvs := resp.Responses[0].GetResponseRange().GetKvs(); len(kvs) > 0 {
 		return kvs[0].Value, nil
@@ -329,5 +329,5 @@ func (a *Arbiter) pause(ctx context.Context) {
 
 // Certain says that after err nothing was written by the call that returned it.
 func Certain(err error) bool {
-	return errors.Is(err, ErrEpoch) || errors.Is(err, ErrGeneration) || errors.Is(err, ErrChanged)
+	return errors.Is(err, ErrEpoch) || errors.Is(err, ErrGeneration) || errors.Is(err, ErrChanged) || errors.Is(err, ErrSuperseded)
 }

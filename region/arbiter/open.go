@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
 // This file keeps the undecided transactions that a survivor must know of. A transaction's decision deletes its key.
@@ -15,24 +17,92 @@ func openKey(n int, gid string) string { return fmt.Sprintf("%s%04d/%s", openPre
 
 // KeepOpen stores d.Body, an undecided record, under the conditions of Decide. If the gid has a decision, it returns that instead.
 //
-// The value starts with the epoch, the holder's term and the number of branches, and only rises. So a late write never replaces
-// a record that has more acknowledged branches.
-func (a *Arbiter) KeepOpen(ctx context.Context, d Decision, term int64, branches int) ([]byte, error) {
-	key, order := openKey(d.Slot, d.Gid), fmt.Sprintf("%020d.%020d.%05d ", d.Epoch, term, branches)
-	isNewer := []clientv3.Cmp{clientv3.Compare(clientv3.Value(key), ">", order)}
-	return a.unlessDecided(ctx, d, clientv3.OpTxn(isNewer, nil, []clientv3.Op{clientv3.OpPut(key, order+string(d.Body))}))
+// The value starts with the epoch, the holder's term and the record's version, and only rises. So a late write never replaces
+// later progress. Calls that come at once share a transaction.
+func (a *Arbiter) KeepOpen(ctx context.Context, d Decision, term int64, version int) ([]byte, error) {
+	d.Term = term
+	return a.dec.do(ctx, write{Decision: d, isOpen: true, version: version})
 }
 
-// OpenRecords returns the records of KeepOpen, by gid.
+// OpenRecords returns all records of KeepOpen, by gid.
 func (a *Arbiter) OpenRecords(ctx context.Context) (map[string][]byte, error) {
-	kvs, err := a.readAll(ctx, openPrefix)
+	return a.readOpen(ctx, openPrefix)
+}
+
+// OpenRecordsOf returns a slot's records of KeepOpen, by gid.
+func (a *Arbiter) OpenRecordsOf(ctx context.Context, n int) (map[string][]byte, error) {
+	return a.readOpen(ctx, openKey(n, ""))
+}
+
+func (a *Arbiter) readOpen(ctx context.Context, prefix string) (map[string][]byte, error) {
+	kvs, err := a.readAll(ctx, prefix)
 	if err != nil {
 		return nil, fmt.Errorf("read the open transactions: %w", err)
 	}
-	records := map[string][]byte{}
+	records := make(map[string][]byte, len(kvs))
 	for _, kv := range kvs {
-		_, gid, _ := strings.Cut(strings.TrimPrefix(string(kv.Key), openPrefix), "/")
-		_, records[gid], _ = bytes.Cut(kv.Value, []byte(" "))
+		_, records[openGid(kv.Key)], _ = bytes.Cut(kv.Value, []byte(" "))
 	}
 	return records, nil
+}
+
+func openGid(key []byte) string {
+	_, gid, _ := strings.Cut(strings.TrimPrefix(string(key), openPrefix), "/")
+	return gid
+}
+
+// OpenGids lists the gids of a slot that have an open record.
+func (a *Arbiter) OpenGids(ctx context.Context, n int) ([]string, error) {
+	kvs, err := a.readAll(ctx, openKey(n, ""), clientv3.WithKeysOnly())
+	if err != nil {
+		return nil, fmt.Errorf("list the open transactions of slot %d: %w", n, err)
+	}
+	gids := make([]string, len(kvs))
+	for i, kv := range kvs {
+		gids[i] = openGid(kv.Key)
+	}
+	return gids, nil
+}
+
+// CountOpen returns the number of open records in each of the given slots, without reading them.
+func (a *Arbiter) CountOpen(ctx context.Context, slots []int) (*[slot.Count]int, error) {
+	counts, err := a.countBySlot(ctx, openPrefix, slots)
+	if err != nil {
+		return nil, fmt.Errorf("count the open transactions: %w", err)
+	}
+	return counts, nil
+}
+
+// Lookup returns a gid's decision, or nil, and whether it has an open record. It gives ErrEpoch unless its slot is at an epoch.
+func (a *Arbiter) Lookup(ctx context.Context, gid string, epoch slot.Epoch) (decision []byte, isOpen bool, _ error) {
+	n := slot.Of(gid)
+	reads := []clientv3.Op{clientv3.OpGet(decKey(n, gid)), clientv3.OpGet(openKey(n, gid), clientv3.WithCountOnly())}
+	result, err := a.listings.do(ctx, clientv3.OpTxn([]clientv3.Cmp{isAtEpoch(n, epoch)}, reads, nil))
+	if err != nil {
+		return nil, false, fmt.Errorf("look up %q: %w", gid, err)
+	}
+	response := result.GetResponseTxn()
+	if !response.GetSucceeded() {
+		return nil, false, fmt.Errorf("slot %d: %w (asked in epoch %d)", n, ErrEpoch, epoch)
+	}
+	if kvs := response.Responses[0].GetResponseRange().GetKvs(); len(kvs) > 0 {
+		decision = kvs[0].Value
+	}
+	return decision, response.Responses[1].GetResponseRange().GetCount() > 0, nil
+}
+
+// RemoveOpen deletes the open record of d.Gid if the slot is at d.Epoch, and a holder before d.Term has written it. It reports whether it has.
+func (a *Arbiter) RemoveOpen(ctx context.Context, d Decision) (bool, error) {
+	key := openKey(d.Slot, d.Gid)
+	isFromEarlierHolder := clientv3.Compare(clientv3.Value(key), "<", holderOrder(d, d.Term))
+	remove := clientv3.OpTxn([]clientv3.Cmp{isAtEpoch(d.Slot, d.Epoch), isFromEarlierHolder}, []clientv3.Op{clientv3.OpDelete(key)}, nil)
+	result, err := a.removals.do(ctx, remove)
+	if err != nil {
+		return false, fmt.Errorf("remove the open record of %q: %w", d.Gid, err)
+	}
+	return result.GetResponseTxn().GetSucceeded(), nil
+}
+
+func isAtEpoch(n int, epoch slot.Epoch) clientv3.Cmp {
+	return clientv3.Compare(clientv3.Value(epochKey(n)), "=", epochValue(epoch))
 }

@@ -28,10 +28,18 @@ const readsPerTxn = 100
 
 // CountDecisions returns the number of decisions in each of the given slots, without reading them.
 func (a *Arbiter) CountDecisions(ctx context.Context, slots []int) (*[slot.Count]int, error) {
-	var counts [slot.Count]int
-	all, err := a.cli.Get(ctx, decPrefix, clientv3.WithPrefix(), clientv3.WithCountOnly())
+	counts, err := a.countBySlot(ctx, decPrefix, slots)
 	if err != nil {
 		return nil, fmt.Errorf("count the decisions: %w", err)
+	}
+	return counts, nil
+}
+
+func (a *Arbiter) countBySlot(ctx context.Context, prefix string, slots []int) (*[slot.Count]int, error) {
+	var counts [slot.Count]int
+	all, err := a.cli.Get(ctx, prefix, clientv3.WithPrefix(), clientv3.WithCountOnly())
+	if err != nil {
+		return nil, err
 	}
 	if all.Count == 0 { // Most deployments have no global transactions.
 		return &counts, nil
@@ -41,11 +49,11 @@ func (a *Arbiter) CountDecisions(ctx context.Context, slots []int) (*[slot.Count
 		group.Go(func() error {
 			var reads []clientv3.Op
 			for _, n := range chunk {
-				reads = append(reads, clientv3.OpGet(decKey(n, ""), clientv3.WithPrefix(), clientv3.WithCountOnly()))
+				reads = append(reads, clientv3.OpGet(fmt.Sprintf("%s%04d/", prefix, n), clientv3.WithPrefix(), clientv3.WithCountOnly()))
 			}
 			got, err := a.cli.Txn(ctx).Then(reads...).Commit()
 			if err != nil {
-				return fmt.Errorf("count the decisions: %w", err)
+				return err
 			}
 			for i, n := range chunk {
 				counts[n] = int(got.Responses[i].GetResponseRange().GetCount())

@@ -36,7 +36,7 @@ var (
 	Witness      = Format{"witness", "the turn of the region's stores", 1}
 	Replication  = Format{"replication", "the progress of replication", 1}
 	Archive      = Format{"archive", "the audit archive marker", 1}
-	Record       = Format{"record", "the transaction record", 3}
+	Record       = Format{"record", "the transaction record", 4}
 	Event        = Format{"event", "the event", 1}
 	Barrier      = Format{"barrier", "the barrier schema", 1}
 	RedisBarrier = Format{"redis-barrier", "the Redis barrier", 1}

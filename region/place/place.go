@@ -8,6 +8,7 @@
 package place
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -270,11 +271,11 @@ func (p *Place) Decide(ctx context.Context, d engine.GlobalDecision) ([]byte, er
 		}
 		return nil, fmt.Errorf("%w: the arbiter was not heard when it was", engine.ErrOutdated)
 	}
-	write := arbiter.Decision{Slot: d.Slot, Gid: string(d.Gid), Epoch: slot.Epoch(d.Epoch), Generation: d.Generation, Body: d.Body}
+	write := arbiter.Decision{Slot: d.Slot, Gid: string(d.Gid), Epoch: slot.Epoch(d.Epoch), Generation: d.Generation, Body: d.Body, Term: int64(d.OpenTerm)}
 	var stands []byte
 	var err error
-	if d.OpenBranches > 0 {
-		stands, err = p.cfg.Arbiter.KeepOpen(ctx, write, int64(d.OpenTerm), d.OpenBranches)
+	if version := cmp.Or(d.OpenVersion, d.OpenBranches); version > 0 {
+		stands, err = p.cfg.Arbiter.KeepOpen(ctx, write, write.Term, version)
 	} else {
 		stands, err = p.cfg.Arbiter.Decide(ctx, write)
 	}

@@ -17,6 +17,18 @@ import (
 
 func lostNothing(o slot.Owner) bool { return o.Strict && !o.MayLackCommits() }
 
+// isResumedByOwner reports whether a returned record is an undecided saga or workflow that the owner has taken from the arbiter.
+// The arbiter has stored all of its progress before this region did, so the owner needs nothing from it, and may run it for weeks.
+func isResumedByOwner(o slot.Owner, tx *record.Tx) bool {
+	return lostNothing(o) && tx.State.IsKeptStepwise() && !tx.State.InDoubt
+}
+
+// isStillRunning reports whether the owner runs an undecided transaction with all the branches of a returned one.
+func isStillRunning(here, returned *txn.State) bool {
+	isUndecided := !here.Phase.Decided() && !returned.Phase.Decided()
+	return isUndecided && !here.InDoubt && here.Mode == returned.Mode && !knowsMore(returned, here)
+}
+
 // onlyPastSeal drops what the other regions have. From an old etcd, it would reopen a transaction whose finish has expired.
 func onlyPastSeal(seal *slot.Seal, rows []engine.Row, events []record.Event) ([]engine.Row, []record.Event) {
 	return slices.DeleteFunc(rows, func(r engine.Row) bool { return !isPast(seal, r.DecisionEpoch, r.Decision) }),
@@ -27,7 +39,7 @@ func isPast(seal *slot.Seal, epoch uint64, head record.Head) bool {
 	return seal != nil && slot.Epoch(epoch) == seal.Epoch && head.Seq > seal.Seq
 }
 
-// endWithoutOwner deals with a record that the owner has finished or may have forgotten. Any other must go to the owner.
+// endWithoutOwner deals with a record that the owner still runs, has finished or may have forgotten. Any other must go to the owner.
 func (p *Place) endWithoutOwner(ctx context.Context, m engine.Move, tx *record.Tx) (isHandled bool, _ error) {
 	readCtx, cancel := context.WithTimeout(ctx, returnedTimeout)
 	defer cancel()
@@ -40,6 +52,7 @@ func (p *Place) endWithoutOwner(ctx context.Context, m engine.Move, tx *record.T
 			return false, err
 		}
 		p.cfg.Log.Warn("a record from before the failover is not handed back, because its outcome may have expired", "gid", tx.State.Gid, "phase", tx.State.Phase.String())
+	case isStillRunning(here, &tx.State):
 	case !here.Phase.Finished(), tx.State.Phase.Commit() && !here.Phase.Commit():
 		return false, nil
 	case !knowsMore(&tx.State, here):

@@ -14,13 +14,19 @@ const arbiterSilence = 5 * time.Second
 // Arbiter is engine.Regions's. An arbiter that fills up takes no new transactions of global durability, so that there is room for the
 // decisions of those that were begun, for handovers and for failovers.
 func (p *Place) Arbiter() error {
-	if at := p.heard.Load(); at == 0 || time.Now().UnixMilli()-at > arbiterSilence.Milliseconds() {
+	if p.IsArbiterSilent() {
 		return fmt.Errorf("the arbiter was not heard for more than %v", arbiterSilence)
 	}
 	if u := p.Usage(); u.Full() {
 		return fmt.Errorf("the arbiter is %d%% full (docs/runbooks/arbiter-full.md)", u.Percent())
 	}
 	return nil
+}
+
+// IsArbiterSilent reports whether the arbiter has not answered for so long that this region may have been failed over.
+func (p *Place) IsArbiterSilent() bool {
+	at := p.heard.Load()
+	return at == 0 || time.Now().UnixMilli()-at > arbiterSilence.Milliseconds()
 }
 
 // Usage is what the arbiter last said; nothing before it did.

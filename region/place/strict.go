@@ -8,6 +8,9 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/coordinator/record"
+	"github.com/lockstep-tx/lockstep/coordinator/txn"
+	"github.com/lockstep-tx/lockstep/region/arbiter"
 	"github.com/lockstep-tx/lockstep/region/slot"
 	"github.com/lockstep-tx/lockstep/region/survival"
 )
@@ -39,6 +42,51 @@ func (p *Place) ConfirmOwners(ctx context.Context, owners *slot.Map, slots ...in
 		}
 	}
 	return nil
+}
+
+// ConfirmAbsent is ConfirmOwners for the answer that a gid is unknown. A holder may have died after it wrote a new transaction to the
+// arbiter, and before it stored it. A failover would run that transaction, so its client must not be told that there is none.
+//
+// It therefore fails while the gid has an open record, which the holder soon removes. A decision is never removed unfinished,
+// so it returns a submitted message, which the caller must have the holder adopt.
+func (p *Place) ConfirmAbsent(ctx context.Context, owners *slot.Map, gid txn.Gid) (message *record.Tx, _ error) {
+	n := slot.Of(string(gid))
+	if !p.cfg.Survive && !owners[n].Strict {
+		return nil, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, confirmTimeout)
+	defer cancel()
+	decision, isOpen, err := p.cfg.Arbiter.Lookup(ctx, string(gid), owners[n].Epoch)
+	switch {
+	case errors.Is(err, arbiter.ErrEpoch):
+		return nil, fmt.Errorf("slot %d %w", n, ErrMoved)
+	case err != nil:
+		return nil, fmt.Errorf("this region may have been failed over, and the arbiter does not answer: %w", err)
+	case isOpen:
+		return nil, errors.New("a request that begins this transaction is still being processed; repeat the request")
+	case decision == nil:
+		return nil, nil
+	}
+	return p.submittedMessage(ctx, gid, decision)
+}
+
+// submittedMessage returns a decision if it commits a message. No other transaction has an effect without being stored first.
+func (p *Place) submittedMessage(ctx context.Context, gid txn.Gid, decision []byte) (*record.Tx, error) {
+	tx, err := record.FromParts(decision, nil, record.Head{}, record.Head{}, 0, 0)
+	if err != nil {
+		return nil, fmt.Errorf("the arbiter's decision of %q: %w", string(gid), err)
+	}
+	if tx.State.Mode != txn.ModeMsg || !tx.State.Phase.Commit() {
+		return nil, nil
+	}
+	dep, err := p.cfg.Arbiter.Deployment(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if tx.State.Epoch < uint64(dep.RestoredEpoch) { // A restore can bring back the decision of a message whose outcome has expired.
+		return nil, nil
+	}
+	return tx, nil
 }
 
 // awaitOwners precedes the first decision of a slot's new holder. The previous one may have reported the slot's holds to a

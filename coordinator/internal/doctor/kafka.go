@@ -21,6 +21,9 @@ import (
 // eventOverhead allows for an event's URLs and metadata in addition to its payloads.
 const eventOverhead = 64 << 10
 
+// largestEvent covers a record that has grown to its limit by registered branches or workflow steps.
+const largestEvent = 2 << 20
+
 // Topic checks a region's Kafka topic and returns only the problems.
 func Topic(ctx context.Context, c *config.Config, f *topology.File, id arbiter.Identity) []Result {
 	var r report
@@ -93,7 +96,11 @@ func (r *report) topic(c *config.Config, f *topology.File, name string, topic ev
 	}
 	size, retention := int64(c.PayloadBytesMax+eventOverhead), cmp.Or(region.KafkaRetention, eventlog.Retention).Milliseconds()
 	setting("min.insync.replicas", topic.Replicas < 3 || number("min.insync.replicas") >= 2, Warn, 2)
-	setting("max.message.bytes", number("max.message.bytes") >= size, Fail, size)
+	if number("max.message.bytes") < size {
+		setting("max.message.bytes", false, Fail, max(size, largestEvent))
+	} else {
+		setting("max.message.bytes", number("max.message.bytes") >= largestEvent, Warn, largestEvent)
+	}
 	setting("retention.ms", number("retention.ms") >= retention || number("retention.ms") < 0, Warn, retention)
 	setting("cleanup.policy", topic.Settings["cleanup.policy"] == "delete", Warn, "delete")
 	setting("unclean.leader.election.enable", topic.Settings["unclean.leader.election.enable"] != "true", Warn, false)

@@ -19,6 +19,7 @@ import (
 	"golang.org/x/sync/singleflight"
 
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
+	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
 	"github.com/lockstep-tx/lockstep/region/plans"
 	"github.com/lockstep-tx/lockstep/region/registry"
@@ -46,6 +47,8 @@ type Planner struct {
 	IsReplicated func(ctx context.Context, endpoint string) (bool, error)
 	// ConfirmOwners is place.Place.ConfirmOwners. It may be nil.
 	ConfirmOwners func(ctx context.Context, owners *slot.Map, slots ...int) error
+	// ConfirmAbsent is place.Place.ConfirmAbsent. It is set together with ConfirmOwners.
+	ConfirmAbsent func(ctx context.Context, owners *slot.Map, gid txn.Gid) (message *record.Tx, _ error)
 	// RequireRoute is place.Place.RequireRoute. It may be nil.
 	RequireRoute func(*registry.Table, txn.Gid, *txn.Branch) error
 	// ListPartlyPosted stores a finding for manual review. It may be nil.
@@ -104,7 +107,7 @@ type branch struct {
 // A repeat does not need the plans, because it is compared without them and the stored branches apply. A transaction that
 // exists is therefore answered while its application is down.
 func (p *Planner) Around(ctx context.Context, req engine.Request, next Do) (engine.Reply, error) {
-	next = p.confirmingAbsence(next)
+	next = p.confirmingLocalAnswers(next)
 	s := submission{Planner: p, req: req, next: next, clientTries: true}
 	switch e := req.Event.(type) {
 	case txn.Execute:

@@ -20,18 +20,19 @@ import (
 const decisionsEvery = 5 * time.Second
 
 // ForgetDecisions removes global decisions from the arbiter once their transactions have ended and every region's journal
-// has the finish: until then somebody may have to read them.
+// has the finish: until then somebody may have to read them. It also removes orphaned open records.
 func (s *Service) ForgetDecisions(ctx context.Context) {
 	tick := time.NewTicker(decisionsEvery)
 	defer tick.Stop()
 	var cursors [slot.Count]string
+	orphans := &orphanSweep{runner: s.Runner, arbiter: s.Arbiter, log: s.Log}
 	for {
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
 			return
 		}
-		err := s.forgetRound(ctx, &cursors)
+		err := errors.Join(orphans.round(ctx, time.Now()), s.forgetRound(ctx, &cursors))
 		tasks.RoundEnded(ctx, err)
 		if err != nil && ctx.Err() == nil {
 			s.Log.Warn("global decisions were not removed; it is tried again", "err", err)

@@ -66,7 +66,7 @@ func (s *Service) arrivals(ctx context.Context, moves []engine.Move) ([]engine.A
 		return nil, err
 	}
 	for k, i := range at {
-		out[i].Live, out[i].Err = found[k].records, found[k].err
+		out[i].Live, out[i].ReadLive, out[i].Err = found[k].records, found[k].withOpen, found[k].err
 	}
 	return out, nil
 }
@@ -136,7 +136,9 @@ func (s *Service) heads(ctx context.Context, moves []engine.Move) (map[[2]int]he
 // left is what is to be driven on in a slot that was taken.
 type left struct {
 	records [][]byte
-	err     error
+	// withOpen is set if the arbiter has open records in the slot. It returns all records, whereas records is only sure to have the decided ones.
+	withOpen func(context.Context) ([][]byte, error)
+	err      error
 	// unposted is why it is not noted what is to be posted of them.
 	unposted error
 }

@@ -3,6 +3,7 @@ package takeover
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"maps"
 	"slices"
 	"sync"
@@ -10,6 +11,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
 	"github.com/lockstep-tx/lockstep/region/arbiter"
 	"github.com/lockstep-tx/lockstep/region/failover/recovery"
@@ -36,24 +38,14 @@ func (s *Service) recovered(ctx context.Context, slots []int) ([]left, error) {
 		checks    map[int]journal.SealCheck
 		open      map[int][]journal.Left
 		damaged   map[int]error
-		undecided [slot.Count]map[txn.Gid][]byte
+		undecided *[slot.Count]int
 	)
 	g, gctx := errgroup.WithContext(ctx)
 	g.Go(func() (err error) { dep, err = s.Arbiter.Deployment(gctx); return err })
 	g.Go(func() (err error) { counts, err = s.Arbiter.CountDecisions(gctx, slots); return err })
 	g.Go(func() (err error) { checks, err = s.Journal.CheckSeals(gctx, seals); return err })
 	g.Go(func() (err error) { open, damaged, err = s.Journal.UnfinishedIn(gctx, slots); return err })
-	g.Go(func() error {
-		records, err := s.Arbiter.OpenRecords(gctx)
-		for gid, body := range records {
-			n := slot.Of(gid)
-			if undecided[n] == nil {
-				undecided[n] = map[txn.Gid][]byte{}
-			}
-			undecided[n][txn.Gid(gid)] = body
-		}
-		return err
-	})
+	g.Go(func() (err error) { undecided, err = s.Arbiter.CountOpen(gctx, slots); return err })
 	if err := g.Wait(); err != nil {
 		return nil, err
 	}
@@ -62,11 +54,6 @@ func (s *Service) recovered(ctx context.Context, slots []int) ([]left, error) {
 	var decided []string
 	for _, bodies := range decisions {
 		decided = slices.AppendSeq(decided, maps.Keys(bodies))
-	}
-	for _, n := range slots {
-		for gid := range undecided[n] {
-			decided = append(decided, string(gid)) // A regional repeat may have finished it.
-		}
 	}
 	finishes, err := s.Journal.Finishes(ctx, decided)
 	if err != nil {
@@ -79,23 +66,52 @@ func (s *Service) recovered(ctx context.Context, slots []int) ([]left, error) {
 
 	out := make([]left, len(slots))
 	for i, n := range slots {
-		if counts[n] == 0 && len(open[n])+len(undecided[n]) == 0 && damaged[n] == nil {
+		if counts[n] == 0 && len(open[n])+undecided[n] == 0 && damaged[n] == nil {
 			continue
 		}
 		if out[i].err = cmp.Or(damaged[n], unread[i], checks[n].Err); out[i].err != nil {
 			continue
 		}
 		k := recovery.Known{Decisions: map[txn.Gid][]byte{}, RestoredEpoch: uint64(dep.RestoredEpoch), AtMillis: time.Now().UnixMilli(), Finished: finished, Ended: checks[n].Ended}
-		k.Open, k.Complete = undecided[n], owners[n].Risk.Complete && !owners[n].MayLackCommits()
+		k.Complete = owners[n].Risk.Complete && !owners[n].MayLackCommits()
 		for _, l := range open[n] {
 			k.Records = append(k.Records, l.Record)
 		}
 		for gid, body := range decisions[i] {
 			k.Decisions[txn.Gid(gid)] = body
 		}
+		if undecided[n] > 0 {
+			all := k
+			out[i].withOpen = func(ctx context.Context) ([][]byte, error) { return s.driveWithOpen(ctx, n, all) }
+			k.Records = slices.DeleteFunc(slices.Clone(k.Records), record.IsKept) // They have nothing to post, and may be many.
+		}
 		out[i].records, out[i].err = recovery.Drive(k)
 	}
 	return out, nil
+}
+
+// driveWithOpen returns the records to import into slot n, including the arbiter's open ones.
+func (s *Service) driveWithOpen(ctx context.Context, n int, k recovery.Known) ([][]byte, error) {
+	open, err := s.Arbiter.OpenRecordsOf(ctx, n)
+	if err != nil {
+		return nil, err
+	}
+	finishes, err := s.Journal.Finishes(ctx, slices.Collect(maps.Keys(open))) // A regional repeat may have finished one.
+	if err != nil {
+		return nil, fmt.Errorf("read the finishes of slot %d: %w", n, err)
+	}
+	k.Open = make(map[txn.Gid][]byte, len(open))
+	for gid, body := range open {
+		k.Open[txn.Gid(gid)] = body
+	}
+	isDecisionFinished := k.Finished
+	k.Finished = func(gid txn.Gid) (bool, error) {
+		if _, isFinished := finishes[string(gid)]; isFinished {
+			return true, nil
+		}
+		return isDecisionFinished(gid)
+	}
+	return recovery.Drive(k)
 }
 
 // decisionsIn returns neededDecisions for each of the slots, in their order.

@@ -136,7 +136,7 @@ func upgradeReplicated(t *testing.T, old, current release, database databaseFlag
 	t.Log("current release: the payment service switches to data format 3, which the old release refuses")
 	wantText(t, current.run(t, 0, d.command("participant", "probe", "payments")...), "data format: 1")
 	wantText(t, current.run(t, 0, upgradeFormat...), "data format: 3")
-	wantText(t, current.run(t, 0, d.command("region", "upgrade-format")...), "now uses record format 3")
+	wantText(t, current.run(t, 0, d.command("region", "upgrade-format")...), "now uses record format 4")
 	payments.work(t, "switched")
 	payments.check(t)
 	current.run(t, 0, d.command("drift", "verify")...)

@@ -26,12 +26,13 @@ const (
 
 // Record is the value of tx/<slot>/<gid>.
 type Record struct {
-	state    protoimpl.MessageState `protogen:"open.v1"`
-	Closed   []byte                 `protobuf:"bytes,1,opt,name=closed,proto3" json:"closed,omitempty"`     // an encoded Closed; its bytes never change once decided
-	Progress []byte                 `protobuf:"bytes,2,opt,name=progress,proto3" json:"progress,omitempty"` // an encoded Progress; its bytes never change once finished
-	Decision *EventHeader           `protobuf:"bytes,3,opt,name=decision,proto3" json:"decision,omitempty"` // number of the decision's event
-	Finish   *EventHeader           `protobuf:"bytes,4,opt,name=finish,proto3" json:"finish,omitempty"`     // number of the finish's event
-	// Absent means version 1, which never writes this field. Readers refuse a newer version.
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Closed    []byte                 `protobuf:"bytes,1,opt,name=closed,proto3" json:"closed,omitempty"`                         // an encoded Closed; its bytes never change once decided
+	Progress  []byte                 `protobuf:"bytes,2,opt,name=progress,proto3" json:"progress,omitempty"`                     // an encoded Progress; its bytes never change once finished
+	Decision  *EventHeader           `protobuf:"bytes,3,opt,name=decision,proto3" json:"decision,omitempty"`                     // number of the decision's event
+	Finish    *EventHeader           `protobuf:"bytes,4,opt,name=finish,proto3" json:"finish,omitempty"`                         // number of the finish's event
+	KeptEpoch uint64                 `protobuf:"varint,5,opt,name=kept_epoch,json=keptEpoch,proto3" json:"kept_epoch,omitempty"` // the epoch in which the arbiter last stored this undecided saga or workflow
+	// Absent means version 1, which never writes this field. An undecided global saga or workflow has 4. Readers refuse a newer version.
 	FormatVersion uint32 `protobuf:"varint,1000,opt,name=format_version,json=formatVersion,proto3" json:"format_version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -93,6 +94,13 @@ func (x *Record) GetFinish() *EventHeader {
 		return x.Finish
 	}
 	return nil
+}
+
+func (x *Record) GetKeptEpoch() uint64 {
+	if x != nil {
+		return x.KeptEpoch
+	}
+	return 0
 }
 
 func (x *Record) GetFormatVersion() uint32 {
@@ -564,20 +572,23 @@ func (x *Options) GetDurability() uint32 {
 }
 
 type Branch struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	Try           string                 `protobuf:"bytes,2,opt,name=try,proto3" json:"try,omitempty"`
-	Confirm       string                 `protobuf:"bytes,3,opt,name=confirm,proto3" json:"confirm,omitempty"`
-	Cancel        string                 `protobuf:"bytes,4,opt,name=cancel,proto3" json:"cancel,omitempty"`
-	Payload       []byte                 `protobuf:"bytes,5,opt,name=payload,proto3" json:"payload,omitempty"`
-	After         []uint32               `protobuf:"varint,6,rep,packed,name=after,proto3" json:"after,omitempty"`
-	Message       bool                   `protobuf:"varint,7,opt,name=message,proto3" json:"message,omitempty"`
-	UseResults    bool                   `protobuf:"varint,8,opt,name=use_results,json=useResults,proto3" json:"use_results,omitempty"`
-	Account       string                 `protobuf:"bytes,9,opt,name=account,proto3" json:"account,omitempty"`                           // the account it works on; empty: the transaction's own slot stands for it
-	Unsent        bool                   `protobuf:"varint,10,opt,name=unsent,proto3" json:"unsent,omitempty"`                           // its participant was not registered, and its try has not been sent; older releases ignore it
-	IgnoreBody    bool                   `protobuf:"varint,11,opt,name=ignore_body,json=ignoreBody,proto3" json:"ignore_body,omitempty"` // every 2xx status delivers this message; older releases ignore it
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Id         string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Try        string                 `protobuf:"bytes,2,opt,name=try,proto3" json:"try,omitempty"`
+	Confirm    string                 `protobuf:"bytes,3,opt,name=confirm,proto3" json:"confirm,omitempty"`
+	Cancel     string                 `protobuf:"bytes,4,opt,name=cancel,proto3" json:"cancel,omitempty"`
+	Payload    []byte                 `protobuf:"bytes,5,opt,name=payload,proto3" json:"payload,omitempty"`
+	After      []uint32               `protobuf:"varint,6,rep,packed,name=after,proto3" json:"after,omitempty"`
+	Message    bool                   `protobuf:"varint,7,opt,name=message,proto3" json:"message,omitempty"`
+	UseResults bool                   `protobuf:"varint,8,opt,name=use_results,json=useResults,proto3" json:"use_results,omitempty"`
+	Account    string                 `protobuf:"bytes,9,opt,name=account,proto3" json:"account,omitempty"`                           // the account it works on; empty: the transaction's own slot stands for it
+	Unsent     bool                   `protobuf:"varint,10,opt,name=unsent,proto3" json:"unsent,omitempty"`                           // its participant was not registered, and its try has not been sent; older releases ignore it
+	IgnoreBody bool                   `protobuf:"varint,11,opt,name=ignore_body,json=ignoreBody,proto3" json:"ignore_body,omitempty"` // every 2xx status delivers this message; older releases ignore it
+	// The decision of a global saga says how far each step had come. Older releases ignore both fields, and compensate every step.
+	ActionStatus      uint32 `protobuf:"varint,12,opt,name=action_status,json=actionStatus,proto3" json:"action_status,omitempty"`
+	SkipsCompensation bool   `protobuf:"varint,13,opt,name=skips_compensation,json=skipsCompensation,proto3" json:"skips_compensation,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *Branch) Reset() {
@@ -683,6 +694,20 @@ func (x *Branch) GetUnsent() bool {
 func (x *Branch) GetIgnoreBody() bool {
 	if x != nil {
 		return x.IgnoreBody
+	}
+	return false
+}
+
+func (x *Branch) GetActionStatus() uint32 {
+	if x != nil {
+		return x.ActionStatus
+	}
+	return 0
+}
+
+func (x *Branch) GetSkipsCompensation() bool {
+	if x != nil {
+		return x.SkipsCompensation
 	}
 	return false
 }
@@ -1225,12 +1250,14 @@ var File_coordinator_record_recordpb_record_proto protoreflect.FileDescriptor
 
 const file_coordinator_record_recordpb_record_proto_rawDesc = "" +
 	"\n" +
-	"(coordinator/record/recordpb/record.proto\x12\x12lockstep.record.v1\"\xda\x01\n" +
+	"(coordinator/record/recordpb/record.proto\x12\x12lockstep.record.v1\"\xf9\x01\n" +
 	"\x06Record\x12\x16\n" +
 	"\x06closed\x18\x01 \x01(\fR\x06closed\x12\x1a\n" +
 	"\bprogress\x18\x02 \x01(\fR\bprogress\x12;\n" +
 	"\bdecision\x18\x03 \x01(\v2\x1f.lockstep.record.v1.EventHeaderR\bdecision\x127\n" +
-	"\x06finish\x18\x04 \x01(\v2\x1f.lockstep.record.v1.EventHeaderR\x06finish\x12&\n" +
+	"\x06finish\x18\x04 \x01(\v2\x1f.lockstep.record.v1.EventHeaderR\x06finish\x12\x1d\n" +
+	"\n" +
+	"kept_epoch\x18\x05 \x01(\x04R\tkeptEpoch\x12&\n" +
 	"\x0eformat_version\x18\xe8\a \x01(\rR\rformatVersion\"K\n" +
 	"\vEventHeader\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x04R\x03seq\x12\x14\n" +
@@ -1290,7 +1317,7 @@ const file_coordinator_record_recordpb_record_proto_rawDesc = "" +
 	"durability\x1a:\n" +
 	"\fHeadersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x9a\x02\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xee\x02\n" +
 	"\x06Branch\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x10\n" +
 	"\x03try\x18\x02 \x01(\tR\x03try\x12\x18\n" +
@@ -1305,7 +1332,9 @@ const file_coordinator_record_recordpb_record_proto_rawDesc = "" +
 	"\x06unsent\x18\n" +
 	" \x01(\bR\x06unsent\x12\x1f\n" +
 	"\vignore_body\x18\v \x01(\bR\n" +
-	"ignoreBody\"r\n" +
+	"ignoreBody\x12#\n" +
+	"\raction_status\x18\f \x01(\rR\factionStatus\x12-\n" +
+	"\x12skips_compensation\x18\r \x01(\bR\x11skipsCompensation\"r\n" +
 	"\fWorkflowStep\x12\x16\n" +
 	"\x06branch\x18\x01 \x01(\tR\x06branch\x12\x0e\n" +
 	"\x02op\x18\x02 \x01(\tR\x02op\x12\x16\n" +

@@ -1,8 +1,8 @@
 // Package recovery works out what the new owner of a slot has to drive after its region was lost (ADR 9). It is pure: records
 // and decisions in, records out.
 //
-// The law it keeps: what is decided stays decided; a global transaction that the arbiter knows no decision of is aborted there,
-// and nowhere else; a regional one that is not known to be decided is in doubt, whatever its branches look like. Cancelling
+// The law it keeps: what is decided stays decided; a global TCC or XA transaction that the arbiter knows no decision of is aborted there,
+// and nowhere else; a global saga, workflow or message continues from its open record; a regional one that is not known to be decided is in doubt, whatever its branches look like. Cancelling
 // it, because all that is known of it is tried, is the unsafe shortcut (multi-region reference, section 1.4).
 //
 // It is tested by tables, and by the engine's simulation with the rules switched off.
@@ -24,7 +24,7 @@ type Known struct {
 	Records [][]byte
 	// Decisions are the closed transactions in the arbiter, by gid.
 	Decisions map[txn.Gid][]byte
-	// Open are the undecided records in the arbiter, by gid. Each has every branch that was acknowledged.
+	// Open are the undecided records in the arbiter, by gid. Each has every branch and step that was acknowledged.
 	Open map[txn.Gid][]byte
 	// Complete means that every decision of the lost epoch is in the arbiter or the journal.
 	Complete bool
@@ -109,6 +109,15 @@ func (k *Known) settleOpen(gid txn.Gid) (*record.Tx, error) {
 	if tx.State.Mode == txn.ModeMsg { // Its sender may have committed its own part, so only the check-back can decide.
 		return tx, nil
 	}
+	if tx.State.Mode.IsStepwise() {
+		// A step may be irreversible, so an abort is no safe default. After an incomplete failover the record may be stale, and a
+		// timeout would then skip the compensation of a step that has run.
+		tx.State.InDoubt = !k.Complete
+		if tx.KeptEpoch < k.RestoredEpoch {
+			tx.KeptEpoch = 0
+		}
+		return tx, nil
+	}
 	return k.settleUndecided(tx)
 }
 
@@ -132,10 +141,11 @@ func (k *Known) settle(tx *record.Tx) (*record.Tx, error) {
 
 func (k *Known) settleUndecided(tx *record.Tx) (*record.Tx, error) {
 	s := &tx.State
-	if k.Complete || s.Opt.Durability == txn.Global && s.Epoch >= k.RestoredEpoch {
+	isSilenceProof := k.Complete || s.Opt.Durability == txn.Global && s.Epoch >= k.RestoredEpoch
+	if isSilenceProof && !s.IsKeptStepwise() { // A saga or workflow without its open record may have run any step.
 		return Aborted(tx, k.AtMillis)
 	}
-	s.InDoubt = true
+	s.InDoubt, tx.KeptEpoch = true, 0
 	return tx, nil
 }
 

@@ -1,0 +1,194 @@
+package engine
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/coordinator/txn"
+	"github.com/lockstep-tx/lockstep/region/slot"
+)
+
+// This file decides which undecided transactions the arbiter stores, as open records.
+
+// openVersion rises with each change that a survivor must know of: every Save of a saga or workflow, and every branch of another mode.
+// A saga's retries are no Saves, so a waiting saga writes nothing to the arbiter.
+func (e *entry) openVersion() int {
+	if e.tx.State.Mode.IsStepwise() {
+		return e.saves
+	}
+	return len(e.tx.State.Branches)
+}
+
+// mustKeepOpen reports whether an undecided transaction must go to the arbiter before its next save. Answers and calls wait for that save.
+//
+// A global saga or workflow goes there in every epoch, so its open record stays current while the mode is turned off.
+// A survivor needs no record of an Execute whose tries it can find. But it must check a prepared message back, cancel the
+// tries that no participant lists, and abort a transaction whose client might continue it with only some of its branches.
+func (c *Core) mustKeepOpen(e *entry) bool {
+	s := &e.tx.State
+	switch {
+	case s.Phase.Decided(), s.Opt.Durability != txn.Global, e.keptOpen == e.openVersion():
+		return false
+	case s.Mode.IsStepwise():
+		return true
+	case !c.isStrict(e.slot.n):
+		return false
+	}
+	return s.Phase == txn.PhasePrepared || slices.ContainsFunc(s.Branches, func(b txn.Branch) bool {
+		return b.Try != "" && (c.orphans == nil || !c.orphans.FindsOrphans(b.Try))
+	})
+}
+
+// isUnconfirmed reports whether this holder has yet to store a reloaded saga or workflow in the arbiter. It must, before its first call
+// and before it reports a stop. An earlier holder may have stored an abort or a retry there and died before it told the store.
+// The write returns such a decision, replaces such progress, and refuses any that an earlier holder still sends.
+func (e *entry) isUnconfirmed() bool { return e.saves == 0 && e.tx.State.IsKeptStepwise() }
+
+// isFixedAtBegin reports whether a transaction is an Execute. Every holder knows all its branches, and its stored abort cancels them all.
+func isFixedAtBegin(s *txn.State) bool {
+	return s.Mode == txn.ModeTCC && slices.ContainsFunc(s.Branches, func(b txn.Branch) bool { return b.Try != "" })
+}
+
+// lacksOpenRecord reports whether a transaction has acknowledged progress that a survivor would need and not find.
+// Progress that is still on its way to the arbiter has not been acknowledged.
+func (c *Core) lacksOpenRecord(e *entry) bool {
+	if !e.tx.State.IsKeptStepwise() {
+		return e.isInherited && c.mustKeepOpen(e)
+	}
+	return e.saved < e.protectedAt || c.isFromBeforeRestore(e)
+}
+
+func (c *Core) isFromBeforeRestore(e *entry) bool {
+	return e.tx.KeptEpoch != 0 && e.tx.KeptEpoch < c.open.restoredEpoch
+}
+
+// ProtectOpen has the arbiter store the undecided sagas and workflows of strict slots that it lacks: regional ones, which become
+// global, and those that it last stored before it was restored. They may wait for weeks, so the mode cannot wait for their end.
+func (r *Runner) ProtectOpen(ctx context.Context, restoredEpoch slot.Epoch) error {
+	return r.Ask(ctx, func(c *Core, at int64) { c.protectOpen(at, uint64(restoredEpoch)) })
+}
+
+func (c *Core) protectOpen(at int64, restoredEpoch uint64) {
+	const protectsAtOnce = 2000 // This leaves most of the arbiter and the store to new transactions.
+	c.open.restoredEpoch = restoredEpoch
+	if c.open.formatError() != nil {
+		return
+	}
+	room := protectsAtOnce
+	for _, n := range c.Ready() {
+		hs := c.slots[n]
+		if !c.isStrict(n) || hs.still || hs.epoch < restoredEpoch || c.isRecovering(n) {
+			continue
+		}
+		for _, gid := range slices.Sorted(maps.Keys(hs.txs)) {
+			if e := hs.txs[gid]; room > 0 && c.protect(at, e) {
+				room--
+			}
+		}
+	}
+}
+
+// protect starts to store a saga or workflow that the arbiter lacks, and reports whether it has.
+func (c *Core) protect(at int64, e *entry) bool {
+	s := e.tx.State
+	isRunning := s.Mode.IsStepwise() && !s.Phase.Decided() && !s.InDoubt
+	isLacking := s.Opt.Durability != txn.Global || c.isFromBeforeRestore(e)
+	if isUnderWay := e.saved < e.protectedAt; !isRunning || !isLacking || isUnderWay {
+		return false
+	}
+	s.Opt.Durability = txn.Global
+	if requireRoom(&e.tx.State, &s) != nil { // It must finish first.
+		return false
+	}
+	e.tx.State = s
+	given(&e.tx.State)
+	c.perform(at, e, []txn.Effect{txn.Save{}})
+	e.protectedAt = e.version
+	return true
+}
+
+// admitImport checks a transaction from DTM that becomes global in a strict epoch.
+func (c *Core) admitImport(s *txn.State) error {
+	if s.InDoubt || s.Labels[txn.RebuiltLabel] != "" { // A failed region may have decided it without the arbiter.
+		return refuseInStrictEpoch("the import of a regional transaction that is in doubt")
+	}
+	if err := c.admitGlobal(s.Mode); err != nil {
+		return err
+	}
+	return requireRoom(&txn.State{}, s)
+}
+
+// SlotHolder identifies the holder of a slot among all its holders, past and future.
+type SlotHolder struct {
+	Epoch slot.Epoch
+	Term  Term
+}
+
+// SlotHolders returns the slots whose transactions this process has loaded.
+func (r *Runner) SlotHolders(ctx context.Context) (map[int]SlotHolder, error) {
+	holders := map[int]SlotHolder{}
+	err := r.Ask(ctx, func(c *Core, _ int64) {
+		for _, n := range c.Ready() {
+			holders[n] = c.slots[n].holder()
+		}
+	})
+	if err != nil {
+		return nil, err
+	}
+	return holders, nil
+}
+
+func (hs *heldSlot) holder() SlotHolder { return SlotHolder{slot.Epoch(hs.epoch), hs.term} }
+
+// Unstored returns those of a slot's gids of which the given holder has no record. It is empty unless this process is still that holder.
+func (r *Runner) Unstored(ctx context.Context, n int, holder SlotHolder, gids []string) ([]string, error) {
+	var unstored []string
+	err := r.Ask(ctx, func(c *Core, _ int64) {
+		if !c.Holds(n) || c.slots[n].holder() != holder {
+			return
+		}
+		for _, gid := range gids {
+			if c.slots[n].txs[txn.Gid(gid)] == nil && !c.poison[txn.Gid(gid)] {
+				unstored = append(unstored, gid)
+			}
+		}
+	})
+	if err != nil {
+		return nil, err
+	}
+	return unstored, nil
+}
+
+// silenceWatcher is a Regions that knows when the arbiter last answered.
+type silenceWatcher interface{ IsArbiterSilent() bool }
+
+// startCall holds back the steps of a region that may have been deposed. That is no part of the safety argument. It only makes
+// a late action rarer, which matters for a step that can refuse and has no compensation.
+func (r *Runner) startCall(call *Call) {
+	const silencePause = 2 * time.Second
+	if watcher, ok := r.regions.(silenceWatcher); ok && call.isStep && watcher.IsArbiterSilent() {
+		r.called(CallResult{Call: call, Outcome: txn.Deferred, RetryAfter: silencePause, Text: "the arbiter does not answer"})
+		return
+	}
+	r.invoker.Start(call, r.called)
+}
+
+// openRecords is what a Core knows about the open records of sagas and workflows.
+type openRecords struct {
+	// checkFormat is Config.CheckOpenFormat.
+	checkFormat func() error
+	// restoredEpoch is the arbiter's, as of the last ProtectOpen.
+	restoredEpoch uint64
+	// reloads counts the sagas and workflows that were loaded without a long pause, the last of them at reloadedAt.
+	reloads    int
+	reloadedAt int64
+}
+
+func (o *openRecords) formatError() error {
+	if o.checkFormat == nil {
+		return nil
+	}
+	return o.checkFormat()
+}

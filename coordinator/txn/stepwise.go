@@ -1,0 +1,50 @@
+package txn
+
+import "slices"
+
+// This file has the rules for sagas and workflows, which do their work step by step before the decision.
+
+// IsStepwise reports whether the mode is saga or workflow.
+func (m Mode) IsStepwise() bool { return m == ModeSaga || m == ModeWorkflow }
+
+// IsGlobalStepwise reports whether the transaction is a saga or workflow with global durability.
+func (s *State) IsGlobalStepwise() bool { return s.Mode.IsStepwise() && s.Opt.Durability == Global }
+
+// IsKeptStepwise reports whether the transaction is an undecided global saga or workflow.
+//
+// The arbiter stores each of its Saves before the region's store does, and calls and answers wait for both. No coordinator can
+// therefore send an action that the arbiter's record does not show as ready. A survivor continues from that record as after a crash:
+// it completes or compensates every step that a deposed coordinator may still send.
+func (s *State) IsKeptStepwise() bool { return s.IsGlobalStepwise() && !s.Phase.Decided() }
+
+// hasGlobalLimit reports whether GlobalBytesMax applies. A workflow would reach it only after a step had run.
+func hasGlobalLimit(mode Mode, opt *Options) bool {
+	return opt.Durability == Global && mode != ModeWorkflow
+}
+
+// MayAbortAfterIrreversibleStep reports whether a timeout or retry limit can abort a saga after a step without a compensation has run.
+func (sp *Spec) MayAbortAfterIrreversibleStep() bool {
+	canGiveUp := sp.Mode == ModeSaga && (sp.Opt.Timeout > 0 || sp.Opt.RetryLimit > 0)
+	return canGiveUp && slices.ContainsFunc(sp.Branches, func(b Branch) bool { return b.Try != "" && b.Cancel == "" })
+}
+
+// Staggered delays the calls of a reloaded saga or workflow, so that many of them are not due at once. The delay is shorter than
+// both its retry interval and the time since its last progress, so one that was in flight continues soon. Its deadline stands.
+func Staggered(s State, at int64) State {
+	spread := min(s.retryInterval(), at-s.UpdatedAt)
+	if spread <= 0 {
+		return s
+	}
+	due := at + int64(hash64(s.Gid, CheckBackBranch)%uint64(spread))
+	s.Query.NextAt = max(s.Query.NextAt, due)
+	s.Branches = slices.Clone(s.Branches)
+	for i := range s.Branches {
+		b := &s.Branches[i]
+		if s.Phase.Decided() {
+			b.Two.NextAt = due
+		} else {
+			b.One.NextAt = due
+		}
+	}
+	return s
+}
