@@ -54,7 +54,7 @@ func (s *shop) confirmed(gid string) bool {
 	return s.did[gid] > 0
 }
 
-// regionPair runs a coordinator of east, which has the even slots, and one of west. Nothing is replicated: there is no Kafka.
+// regionPair runs a coordinator of east, which has the even slots, and one of west. There is no Kafka.
 func regionPair(t *testing.T, args ...string) (map[string]*process, *arbiter.Arbiter) {
 	t.Helper()
 	arb, at := arbitertest.Start(t)
@@ -63,15 +63,21 @@ func regionPair(t *testing.T, args ...string) (map[string]*process, *arbiter.Arb
 		t.Fatal(err)
 	}
 	text, addr := fmt.Sprintf("arbiter: [%q]\nregions:\n", at), map[string]string{}
+	adminAddr := map[string]string{}
 	for _, r := range names {
 		addr[r] = arbitertest.FreeAddr(t)
-		text += fmt.Sprintf("  %s: {grpc: [%q], admin: [\"http://127.0.0.1:1\"], kafka: [\"127.0.0.1:1\"]}\n", r, addr[r])
+		listed := "127.0.0.1:1"
+		if adminAddr[r] = "127.0.0.1:0"; slices.Contains(args, "--survive=region") { // That mode asks the other regions.
+			listed = arbitertest.FreeAddr(t)
+			adminAddr[r] = listed
+		}
+		text += fmt.Sprintf("  %s: {grpc: [%q], admin: [%q], kafka: [\"127.0.0.1:1\"]}\n", r, addr[r], "http://"+listed)
 	}
 	file := filepath.Join(t.TempDir(), "regions.yaml")
 	put(t, file, text)
 	out := map[string]*process{}
 	for _, r := range names {
-		out[r] = serve(t, append([]string{"--region=" + r, "--ready-without-kafka", "--regions-file=" + file, "--grpc-addr=" + addr[r]}, args...)...)
+		out[r] = serve(t, append([]string{"--region=" + r, "--ready-without-kafka", "--regions-file=" + file, "--grpc-addr=" + addr[r], "--admin-addr=" + adminAddr[r]}, args...)...)
 	}
 	return out, arb
 }

@@ -44,6 +44,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/internal/signin"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/storerecovery"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/tasks"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/topics"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/tracing"
 	"github.com/lockstep-tx/lockstep/coordinator/invoke"
 	"github.com/lockstep-tx/lockstep/coordinator/peer"
@@ -89,7 +90,8 @@ type Server struct {
 	control  controlPlane
 	listen   listeners
 	front    *front
-	regions  *regions // nil where there is one
+	regions  *regions   // nil where there is one
+	topics   *topics.KV // nil with one region
 	monitors []monitor
 	tasks    tasks.Runner
 	stops    []func() error
@@ -318,7 +320,7 @@ func (s *Server) build(ctx context.Context) error {
 	s.tenants = tenants
 	scoped := access.Engine{Runner: s.runner, Tenants: tenants, Participants: participants, Refused: s.guard.AuditDenial, Planner: s.planner}
 	guarded := s.traceRequests(&limited{Engine: scoped, rates: newRates(c.BeginsPerSecond), log: s.log, count: s.countRequest})
-	s.wire = dtmwire.New(guarded, s.regionStore().KV(), allow, dtmwire.Limits{BodyBytes: c.BodyBytesMax, Branches: c.BranchesMax, PayloadBytes: c.PayloadBytesMax, Wait: c.WaitMax}, s.clock.Now, s.log)
+	s.wire = dtmwire.New(guarded, s.buildTopics(), allow, dtmwire.Limits{BodyBytes: c.BodyBytesMax, Branches: c.BranchesMax, PayloadBytes: c.PayloadBytesMax, Wait: c.WaitMax}, s.clock.Now, s.log)
 	s.wire.Named, s.wire.Global, s.wire.GlobalDefault = s.regions != nil, s.regions != nil, c.Durability == "global"
 	s.wire.Registry, s.wire.GlobalInEveryMode = c.Registry != "", c.Survive == "region"
 	s.wire.AuditTopic = func(ctx context.Context, act, topic, url string, err error) {

@@ -73,6 +73,7 @@ func (s *Server) backgroundTasks(serving context.Context, stopEngine func()) (ta
 	loop("unfinished-commits", s.unfinishedPoster().Run)
 	loop("account-definitions", func(ctx context.Context) { r.place.RelayDefinitions(ctx, func() bool { return s.mine(0) }) })
 	loop("unreplicated-age", r.unreplicated.Run)
+	withoutRounds("topic-import", tasks.Loop(s.topics.Run))
 	withoutRounds("seed", tasks.Loop(r.seed.Run))
 
 	loop("paths", r.prober.Run)

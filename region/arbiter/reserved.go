@@ -17,7 +17,7 @@ import (
 var (
 	operatorServices = []string{"/etcdserverpb.KV/", "/etcdserverpb.Lease/", "/etcdserverpb.Maintenance/"}
 	operatorKeys     = []string{epochPrefix, sealPrefix, tablePrefix, Prefix + "probe", Prefix + "stirred"}
-	reservedTables   = []string{tablePrefix + "approval/", tablePrefix + "definitions/", tablePrefix + "hold-waiver/", tablePrefix + "participant/", tablePrefix + "participant-tenants/", tablePrefix + "signed-out/", tablePrefix + "stores/", tablePrefix + "stores-reset/", tablePrefix + "survival/"}
+	reservedTables   = []string{tablePrefix + "approval/", tablePrefix + "definitions/", tablePrefix + "hold-waiver/", tablePrefix + "participant/", tablePrefix + "participant-tenants/", tablePrefix + "signed-out/", tablePrefix + "stores/", tablePrefix + "stores-reset/", tablePrefix + "survival/", tablePrefix + "topics/", tablePrefix + "topic-imports/"}
 )
 
 const forceFailover = "force a failover or change its recovery"

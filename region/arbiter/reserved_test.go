@@ -27,6 +27,7 @@ func TestRawRequestsCannotBypassTheAdminRole(t *testing.T) {
 		"move without a seal": {move(slot.Draining, west), false, true},
 		"forged seal":         {move(slot.Draining, slot.Owner{Region: "east", Status: slot.Sealed}), false, true},
 		"decision":            {&pb.PutRequest{Key: []byte(decKey(1, "g"))}, false, true},
+		"topic":               {&pb.PutRequest{Key: []byte(tablePrefix + "topics/paid")}, false, true},
 		"nested policy":       {&pb.TxnRequest{Failure: []*pb.RequestOp{{Request: &pb.RequestOp_RequestTxn{RequestTxn: policy}}}}, false, false},
 		"range":               {&pb.DeleteRangeRequest{Key: []byte("/"), RangeEnd: []byte{0}}, false, false},
 	} {

@@ -31,6 +31,26 @@ func (a *Arbiter) Get(ctx context.Context, table, key string) (Row, error) {
 	return row, nil
 }
 
+// GetAll is Get for rows of one or several tables, as of one revision. It uses only their tables and keys.
+func (a *Arbiter) GetAll(ctx context.Context, rows ...In) ([]Row, error) {
+	var gets []clientv3.Op
+	for _, r := range rows {
+		gets = append(gets, clientv3.OpGet(tablePrefix+r.Table+"/"+r.Key))
+	}
+	resp, err := a.settle(ctx, func(t clientv3.Txn) clientv3.Txn { return t.Then(gets...) })
+	if err != nil {
+		return nil, fmt.Errorf("read %s %q: %w", rows[0].Table, rows[0].Key, err)
+	}
+	out := make([]Row, len(rows))
+	for i, r := range rows {
+		out[i].Key = r.Key
+		if kvs := resp.Responses[i].GetResponseRange().GetKvs(); len(kvs) > 0 {
+			out[i].Value, out[i].Rev = kvs[0].Value, kvs[0].ModRevision
+		}
+	}
+	return out, nil
+}
+
 // GetJSON is Get that also decodes the row into value. It leaves value unchanged if there is no row.
 func (a *Arbiter) GetJSON(ctx context.Context, table, key string, value any) (Row, error) {
 	row, err := a.Get(ctx, table, key)

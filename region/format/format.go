@@ -37,6 +37,7 @@ var (
 	Replication  = Format{"replication", "the progress of replication", 1}
 	Archive      = Format{"archive", "the audit archive marker", 1}
 	Record       = Format{"record", "the transaction record", 4}
+	Topics       = Format{"topics", "the DTM topics in the arbiter", 1}
 	Event        = Format{"event", "the event", 1}
 	Barrier      = Format{"barrier", "the barrier schema", 1}
 	RedisBarrier = Format{"redis-barrier", "the Redis barrier", 1}

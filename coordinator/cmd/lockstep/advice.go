@@ -17,6 +17,7 @@ var plainCommands = map[control.ActionKind]string{
 	control.ArbiterRestored:  "region restored",
 	control.Abort:            "region abort",
 	control.AutomationOn:     "region automation on",
+	control.UpgradeFormat:    "region upgrade-format",
 	control.ListDivergence:   "region divergence",
 	control.ListParticipants: "participant list",
 	control.ScanDrift:        "drift run",
@@ -48,6 +49,10 @@ func (c *contextFile) command(o *opened, a control.Action) string {
 		line = own("region recover %s --reason REASON", a.Region)
 	case control.ReturnRegion:
 		line = own("region return %s", a.Region)
+	case control.ChooseTopic:
+		if line = own("region choose-topic %s --from REGION", shellQuote(a.ID)); strings.HasPrefix(a.ID, "-") {
+			line = own("region choose-topic --from REGION") + " -- " + shellQuote(a.ID)
+		}
 	case control.RecoverParticipant:
 		line = own("participant recover --region %s --reason REASON", a.Region)
 	case control.AdmitServer:

@@ -18,9 +18,10 @@ type regionCmd struct {
 	Verify  regionVerifyCmd  `cmd:"" group:"Check the regions:" help:"Run test transactions in every region and check replication. Exits with 1 if a check fails."`
 	History regionHistoryCmd `cmd:"" group:"Check the regions:" help:"Print all operations and the audit log, and verify its hash chain."`
 
-	Drain      regionDrainCmd      `cmd:"" group:"Steer --survive region:" help:"Hand a region's slots over for maintenance, and keep it empty until region return."`
-	Return     regionReturnCmd     `cmd:"" group:"Steer --survive region:" help:"End a drain, or the long wait after a relapse, so that a region gets its slots back."`
-	Automation regionAutomationCmd `cmd:"" group:"Steer --survive region:" help:"Turn automatic failovers, recoveries and failbacks on or off."`
+	Drain       regionDrainCmd       `cmd:"" group:"Steer --survive region:" help:"Hand a region's slots over for maintenance, and keep it empty until region return."`
+	Return      regionReturnCmd      `cmd:"" group:"Steer --survive region:" help:"End a drain, or the long wait after a relapse, so that a region gets its slots back."`
+	Automation  regionAutomationCmd  `cmd:"" group:"Steer --survive region:" help:"Turn automatic failovers, recoveries and failbacks on or off."`
+	ChooseTopic regionChooseTopicCmd `cmd:"" group:"Steer --survive region:" help:"Give one region's subscribers of a regional DTM topic to all regions. The other regions' lists are discarded."`
 
 	Failover   regionFailoverCmd   `cmd:"" group:"Respond to a failed region:" help:"Force a failed region's slots over to another region. Only the arbiter and the target must be reachable. With --survive region it loses nothing. Otherwise unreplicated regional transactions may be lost or left in doubt."`
 	Watch      regionWatchCmd      `cmd:"" group:"Respond to a failed region:" help:"Check whether a region has failed, from here and from the other regions. With --auto, fence it and fail over if every safety check passes."`

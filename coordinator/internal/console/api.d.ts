@@ -246,6 +246,18 @@ interface ApiCheck {
   action?: ApiAction;
 }
 
+interface ApiChooseTopicRequest {
+  topic: string;
+  from: string;
+  why?: string;
+  dry_run?: boolean;
+}
+
+interface ApiChosenTopic {
+  was_shared: boolean;
+  subscribers: Record<string, number> | null;
+}
+
 interface ApiClientOutcomes {
   requests: number;
   failed: number;
@@ -750,6 +762,7 @@ interface ApiSurvival {
   regions?: Record<string, string> | null;
   problems?: Array<string> | null;
   pinned?: Array<string> | null;
+  regional_topics?: Array<TopicsRegionalTopic> | null;
   automation_off?: boolean;
   drains?: Record<string, SurvivalDrained> | null;
   leaving?: Array<string> | null;
@@ -1130,6 +1143,12 @@ interface SurvivalDrained {
   keep_out?: boolean;
   who?: string;
   why?: string;
+}
+
+interface TopicsRegionalTopic {
+  name: string;
+  subscribers?: Record<string, number> | null;
+  awaits?: Record<string, string> | null;
 }
 
 interface WitnessRefused {

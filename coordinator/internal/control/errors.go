@@ -122,6 +122,9 @@ const (
 	// These end an operator's intention under --survive region.
 	ReturnRegion ActionKind = "return_region"
 	AutomationOn ActionKind = "automation_on"
+	// These make a regional DTM topic shared.
+	ChooseTopic   ActionKind = "choose_topic"
+	UpgradeFormat ActionKind = "upgrade_format"
 	// Force means to repeat the request with its force option.
 	Force ActionKind = "force"
 	// Repeat means to send the same request again.
@@ -139,7 +142,7 @@ type Action struct {
 	Slots       string     `json:"slots,omitempty"`
 	Participant string     `json:"participant,omitempty"`
 	Endpoint    string     `json:"endpoint,omitempty"`
-	// ID is a finding's id or a gid.
+	// ID is a finding's id, a gid or a topic.
 	ID string `json:"id,omitempty"`
 	// Decision is commit or abort.
 	Decision string `json:"decision,omitempty"`

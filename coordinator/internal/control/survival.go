@@ -10,6 +10,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/health"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/topics"
 	"github.com/lockstep-tx/lockstep/region/registry"
 	"github.com/lockstep-tx/lockstep/region/slot"
 	"github.com/lockstep-tx/lockstep/region/survival"
@@ -19,7 +20,7 @@ import (
 type Survival struct {
 	Survives bool   `json:"survives"`
 	Why      string `json:"why,omitempty"`
-	// Partly means that Survives is false only because of the accounts and participants that Why names.
+	// Partly means that Survives is false only because of the accounts, participants and topics that Why names.
 	Partly bool `json:"partly,omitempty"`
 	// Regions says of each region whether it is current, joining or out. It is empty until the deployment is protected.
 	Regions map[string]string `json:"regions,omitempty"`
@@ -27,6 +28,8 @@ type Survival struct {
 	Problems []string `json:"problems,omitempty"`
 	// Pinned lists the participants whose accounts are unavailable with their region.
 	Pinned []string `json:"pinned,omitempty"`
+	// RegionalTopics lists the DTM topics whose subscribers may differ between the regions.
+	RegionalTopics []topics.RegionalTopic `json:"regional_topics,omitempty"`
 	// AutomationOff, Drains and Leaving are the operators' intentions. Leaving lists the regions that stop with --drain-on-stop.
 	AutomationOff bool                        `json:"automation_off,omitempty"`
 	Drains        map[string]survival.Drained `json:"drains,omitempty"`
@@ -34,7 +37,7 @@ type Survival struct {
 
 	// view is what a watcher would know after one reading.
 	view survival.View
-	// exceptions name the participants that are not protected.
+	// exceptions name the participants and topics that are not protected.
 	exceptions []string
 }
 
@@ -82,6 +85,7 @@ func (s Monitor) addSurvival(ctx context.Context, status *Status, owners *slot.M
 		found.Why = errPolicyNeedsPerson.Error()
 	}
 	found.Survives = found.Why == ""
+	s.addRegionalTopics(ctx, status, found)
 	found.except(status.Regions)
 	status.Survival = found
 	return nil

@@ -41,6 +41,7 @@ func (status *Status) addSurvivalIssues(l *issueList) {
 		}
 		l.add(rankRedundancy, survivalRunbook, action, "the deployment would not survive the loss of a region: %s", s.Why).about(partSurvival, "")
 	}
+	l.addTopics(s.RegionalTopics)
 }
 
 // addFailedOver names the cause of a failover that no operator has seen.

@@ -67,7 +67,7 @@ func (s *Service) Monitor() Monitor {
 	return Monitor{s.deployment(), s.participantCalls(), s.Local, s.Accounts(), s.Drift()}
 }
 
-// Membership creates the deployment, and adds, restores and removes its regions.
+// Membership creates the deployment, and adds, restores and removes its regions. It also makes their topics shared.
 type Membership struct {
 	editor
 	participantCalls

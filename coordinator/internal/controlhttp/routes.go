@@ -129,6 +129,7 @@ func routes() []route {
 		define("POST drains", admin, "Empty a region until it is returned", control.DrainRequest{OrderOptions: unexplainedOrder}, forward((*control.Service).Automation, control.Automation.Drain)),
 		define("POST returns", admin, "End a region's drain", control.ReturnRequest{OrderOptions: unexplainedOrder}, forward((*control.Service).Automation, control.Automation.Return)),
 		define("POST automation", admin, "Turn automatic failovers, recoveries and failbacks on or off", control.AutomationRequest{On: true, OrderOptions: unexplainedOrder}, forward((*control.Service).Automation, control.Automation.Switch)),
+		define("POST topics/choose", admin, "Give one region's subscribers of a DTM topic to all regions", control.ChooseTopicRequest{Why: control.NoReason}, forward((*control.Service).Membership, control.Membership.ChooseTopic)),
 
 		define("GET operations/{id}", viewer, "Get an operation and its audit lines", none{}, (*call).progress),
 		define("GET operations/{id}/outcome", viewer, "Check the accounts that an ended operation has moved", none{}, (*call).outcome),
