@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
+	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
 // ApplyForTest is Apply for tests outside the package: done gives the answer once it is there.
@@ -43,3 +44,13 @@ func (r *Runner) ArriveForTest(ctx context.Context, m Move) {
 
 // HeldForTest is the term that a slot is held under, 0 for none.
 func (r *Runner) HeldForTest(n int) Term { return Term(r.held[n].Load()) }
+
+// NewStrictCoreForTest makes a Core whose slots are all strict.
+func NewStrictCoreForTest() *Core {
+	c := NewCore("me", Limits{}, nil)
+	c.owner = func(int) (slot.Owner, bool) { return slot.Owner{Strict: true}, true }
+	return c
+}
+
+// LacksForTest is Runner.Unstored for one gid.
+func (c *Core) LacksForTest(gid txn.Gid) bool { return c.lacks(slot.Of(string(gid)), gid) }

@@ -150,7 +150,7 @@ func (r *Runner) Unstored(ctx context.Context, n int, holder SlotHolder, gids []
 			return
 		}
 		for _, gid := range gids {
-			if c.slots[n].txs[txn.Gid(gid)] == nil && !c.poison[txn.Gid(gid)] {
+			if c.lacks(n, txn.Gid(gid)) {
 				unstored = append(unstored, gid)
 			}
 		}
@@ -159,6 +159,11 @@ func (r *Runner) Unstored(ctx context.Context, n int, holder SlotHolder, gids []
 		return nil, err
 	}
 	return unstored, nil
+}
+
+// lacks reports whether a slot is loaded and has no record of a gid, not even an unreadable one.
+func (c *Core) lacks(n int, gid txn.Gid) bool {
+	return c.Holds(n) && c.slots[n].txs[gid] == nil && !c.poison[gid]
 }
 
 // silenceWatcher is a Regions that knows when the arbiter last answered.
