@@ -4,6 +4,7 @@ import (
 	"log/slog"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/dtmwire"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/control"
@@ -55,4 +56,17 @@ func TestAnOperatorChoosesARegionalTopicsList(t *testing.T) {
 	expectInWest("a b")
 	w.expect("region history", exitOK, "choose-topic", `T-1: topic "paid" gets the list of east`)
 	w.expect("region choose-topic paid --from west", exitOK, "already has one list")
+}
+
+func TestStatusPrintsTheCommandForARegionalTopic(t *testing.T) {
+	t.Parallel()
+	file := &contextFile{Context: "regions.yaml", Timeout: 10 * time.Second}
+	for topic, want := range map[string]string{
+		"order paid": "lockstep region choose-topic 'order paid' --from REGION --context regions.yaml",
+		"-paid":      "lockstep region choose-topic --from REGION --context regions.yaml -- -paid",
+	} {
+		if got := file.command(nil, control.Action{Kind: control.ChooseTopic, ID: topic}); got != want {
+			t.Errorf("the command is %q, want %q", got, want)
+		}
+	}
 }
