@@ -171,6 +171,7 @@ func TestEachRegionDiesInTurnAndNobodyActs(t *testing.T) {
 	s := newSurvivor(t)
 	l := s.pay(2)
 	journalIsClosed := s.guardEastsJournal()
+	checkLongSaga := s.beginLongSaga()
 	s.restartWith(surviveFlags...)
 	s.awaitProtected()
 
@@ -178,15 +179,16 @@ func TestEachRegionDiesInTurnAndNobodyActs(t *testing.T) {
 	journalIsClosed.Store(true) // West must learn of the transfers from the arbiter alone.
 	s.broker["east"].kill()
 	for _, app := range apps {
-		app.checkRefusals()
 		app.beginTransfers()
 	}
+	checkWorkflow := apps[0].beginWorkflow()
 	s.killRegion("east")
 	s.members[0].kill()
 	s.awaitSoleOwner("west", l)
 	for _, app := range apps {
 		app.checkFailover()
 	}
+	checkWorkflow()
 
 	s.members[0] = startChild(t, s.members[0].log, s.members[0].cmd.Path, s.members[0].cmd.Args[1:]...)
 	journalIsClosed.Store(false)
@@ -203,6 +205,7 @@ func TestEachRegionDiesInTurnAndNobodyActs(t *testing.T) {
 	s.wipe("west")
 	s.revive("west")
 	s.awaitProtected()
+	checkLongSaga()
 
 	s.restartWith()
 	s.await("the mode has ended", func(r survival.Roster, owners *slot.Map) bool {

@@ -15,10 +15,8 @@ import (
 	"github.com/dtm-labs/dtm/client/dtmcli"
 	"github.com/dtm-labs/dtm/client/dtmcli/dtmimp"
 	"github.com/dtm-labs/dtm/client/dtmgrpc"
-	"github.com/dtm-labs/dtm/client/workflow"
 	"github.com/dtm-labs/logger"
 	"github.com/go-resty/resty/v2"
-	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/emptypb"
 	"google.golang.org/protobuf/types/known/wrapperspb"
@@ -45,6 +43,7 @@ var dtmEffects = map[string]dtmBalances{
 	"debitTry": {payer: -1, held: 1}, "debitConfirm": {held: -1}, "debitCancel": {payer: 1, held: -1},
 	"creditTry": {}, "creditConfirm": {payee: 1}, "creditCancel": {},
 	"send": {payer: -1}, "deliver": {payee: 1},
+	"withdraw": {payer: -1}, "refund": {payer: 1}, "xaCommit": {held: -1, payee: 1}, "xaRollback": {payer: 1, held: -1},
 }
 
 // dtmTransfers are unfinished when east dies. West must call each endpoint in calls.
@@ -58,6 +57,10 @@ var dtmTransfers = []struct {
 	{"msg-committed", dtmDebited, dtmPaid, dtmcli.StatusSucceed, "check deliver"},
 	{"msg-uncommitted", dtmUnpaid, dtmUnpaid, dtmcli.StatusFailed, "check"},
 	{"msg-response-lost", dtmPaid, dtmPaid, dtmcli.StatusSucceed, "deliver"},
+	{"saga-half-done", dtmDebited, dtmPaid, dtmcli.StatusSucceed, "deliver"},
+	{"saga-refused", dtmDebited, dtmUnpaid, dtmcli.StatusFailed, "refuse refund"},
+	{"xa-decided", dtmHeld, dtmPaid, dtmcli.StatusSucceed, "xaCommit"},
+	{"xa-undecided", dtmHeld, dtmUnpaid, dtmcli.StatusFailed, "xaRollback"},
 }
 
 // dtmApp is a client and a participant on DTM's unchanged SDK, over one protocol.
@@ -130,7 +133,7 @@ func (a *dtmApp) answer(c dtmwiretest.Call) dtmwiretest.Answer {
 	if c.Name == "lockstep/probe" { // DTM's SDK has no such route.
 		return dtmwiretest.Answer{Status: http.StatusNotFound}
 	}
-	isCutOff := a.caller(c) == "east" && !a.answersEast.Load()
+	isCutOff := a.caller(c) == "east" && !a.answersEast.Load() && c.Name != "withdraw"
 	if isCutOff && c.Gid != a.gid("msg-response-lost") {
 		return dtmwiretest.Broken
 	}
@@ -155,8 +158,13 @@ func (a *dtmApp) apply(c dtmwiretest.Call) (err error) {
 	if err != nil {
 		return err
 	}
-	if c.Name == "check" {
+	switch c.Name {
+	case "check":
 		return barrier.QueryPrepared(a.db)
+	case "refuse":
+		return dtmcli.ErrFailure
+	case "xaCommit", "xaRollback": // Phase two has no payload.
+		return a.post(barrier, c.Name, dtmAmount)
 	}
 	var amount wrapperspb.Int64Value
 	if a.isGRPC() {
@@ -257,6 +265,10 @@ func (a *dtmApp) beginTransfers() {
 	submit := a.prepareMessage("msg-response-lost", 3600)
 	a.debitSender("msg-response-lost")
 	a.must(submit())
+	a.submitSaga("saga-half-done", "deliver")
+	a.submitSaga("saga-refused", "refuse")
+	a.beginXA("xa-decided", "xaCommit")
+	a.beginXA("xa-undecided", "xaRollback")
 	for _, transfer := range dtmTransfers {
 		eventually(a.t, time.Minute, fmt.Sprintf("%s has %+v", a.gid(transfer.name), transfer.before), func() bool { return a.balances(transfer.name) == transfer.before })
 	}
@@ -299,7 +311,7 @@ func (a *dtmApp) checkTransfers(region string) {
 		for _, c := range a.participant.Calls(gid, "*", "*") {
 			caller := a.caller(c)
 			byWest[c.Name] = byWest[c.Name] || caller == "west"
-			if caller != "client" && !strings.Contains(transfer.calls, c.Name) {
+			if isFirstStep := caller == "east" && c.Name == "withdraw"; caller != "client" && !isFirstStep && !strings.Contains(transfer.calls, c.Name) {
 				a.t.Errorf("%s has called %s for %s, want only %s", caller, c.Name, gid, transfer.calls)
 			}
 		}
@@ -307,37 +319,6 @@ func (a *dtmApp) checkTransfers(region string) {
 			if !byWest[name] {
 				a.t.Errorf("west has not called %s for %s", name, gid)
 			}
-		}
-	}
-}
-
-// checkRefusals requires that the other modes are refused by name, before any of their work runs.
-func (a *dtmApp) checkRefusals() {
-	east, step, refusals := a.server("east"), a.endpoint("deliver"), map[string]error{}
-	work := func() error {
-		a.t.Errorf("an XA transaction or a workflow has started over %s", a.protocol)
-		return nil
-	}
-	if a.isGRPC() {
-		refusals["a saga"] = dtmgrpc.NewSagaGrpc(east, a.gid("saga")).Add(step, step, &emptypb.Empty{}).Submit()
-		refusals["an XA"] = dtmgrpc.XaGlobalTransaction(east, a.gid("xa"), func(*dtmgrpc.XaGrpc) error { return work() })
-		workflow.InitGrpc(east, a.participant.Addr, grpc.NewServer())
-	} else {
-		refusals["a saga"] = dtmcli.NewSaga(east, a.gid("saga")).Add(step, step, struct{}{}).Submit()
-		refusals["an XA"] = dtmcli.XaGlobalTransaction(east, a.gid("xa"), func(*dtmcli.Xa) (*resty.Response, error) { return nil, work() })
-		workflow.InitHTTP(east, step)
-	}
-	name := fmt.Sprint("refused-", time.Now().UnixNano()) // The SDK's registry outlives the test.
-	a.must(workflow.Register(name, func(*workflow.Workflow, []byte) error { return work() }))
-	_, err := workflow.ExecuteCtx(a.t.Context(), name, a.gid("workflow"), nil)
-	if err != nil && !a.isGRPC() { // The SDK only logs the reason, and returns a syntax error.
-		a.dtm("east", "prepareWorkflow", "workflow", fmt.Sprintf(`"query_prepared":%q,"custom_data":%q`, step, `{"name":"refused"}`), "--survive region refuses a workflow")
-	} else {
-		refusals["a workflow"] = err
-	}
-	for mode, err := range refusals {
-		if want := "--survive region refuses " + mode; err == nil || !strings.Contains(err.Error(), want) {
-			a.t.Errorf("over %s: %v, want %q", a.protocol, err, want)
 		}
 	}
 }

@@ -258,7 +258,7 @@ func (c *Core) adopt(at int64, e *entry, p *pending, ad Adopt) {
 	}
 	if c.isStrict(e.slot.n) && ad.Tx.State.Opt.Durability != txn.Global {
 		ad.Tx.State.Opt.Durability, ad.Tx.State.Gid = txn.Global, p.req.Gid
-		if err := c.admitImport(&ad.Tx.State); err != nil {
+		if err := c.admitImport(e.slot.n, &ad.Tx.State); err != nil {
 			p.finish(answer{err: err})
 			return
 		}

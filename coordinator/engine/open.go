@@ -110,9 +110,9 @@ func (c *Core) protect(at int64, e *entry) bool {
 }
 
 // admitImport checks a transaction from DTM that becomes global in a strict epoch.
-func (c *Core) admitImport(s *txn.State) error {
-	if s.InDoubt || s.Labels[txn.RebuiltLabel] != "" { // A failed region may have decided it without the arbiter.
-		return refuseInStrictEpoch("the import of a regional transaction that is in doubt")
+func (c *Core) admitImport(n int, s *txn.State) error {
+	if mayBeDecidedElsewhere := s.InDoubt || s.Labels[txn.RebuiltLabel] != "" || c.isRecovering(n); mayBeDecidedElsewhere {
+		return refuseInStrictEpoch("the import of a transaction that a failed region may have decided")
 	}
 	if err := c.admitGlobal(s.Mode); err != nil {
 		return err

@@ -15,8 +15,12 @@ const fromDTMHeader = `# Converted from DTM's configuration file. DTM's environm
 # DTM listens on all interfaces. Lockstep listens on loopback until you set http-addr and grpc-addr, with TLS or insecure.
 `
 
+const singleRegionHint = "# To survive the loss of a region, convert it again for each one with --regions-file and --region.\n"
+
 type configFromDTMCmd struct {
-	File string `arg:"" help:"DTM's conf.yml."`
+	File        string `arg:"" help:"DTM's conf.yml."`
+	RegionsFile string `help:"Write the configuration of one region of this file, with survive: region. Requires --region." placeholder:"FILE" and:"region"`
+	Region      string `help:"The region that the coordinator belongs to." placeholder:"NAME" and:"region"`
 }
 
 // Run prints the converted file, and lists the keys without an equivalent on standard error.
@@ -29,6 +33,13 @@ func (c *configFromDTMCmd) Run(e *env) error {
 	if err := errors.Join(err, file.Close()); err != nil {
 		return fmt.Errorf("cannot convert %s: %w", c.File, err)
 	}
+	header := fromDTMHeader + singleRegionHint
+	if c.Region != "" {
+		header = fromDTMHeader
+		if err := result.JoinRegion(c.RegionsFile, c.Region); err != nil {
+			return err
+		}
+	}
 	settings, err := yaml.Marshal(result.Settings)
 	if err != nil {
 		return err
@@ -38,6 +49,6 @@ func (c *configFromDTMCmd) Run(e *env) error {
 			return err
 		}
 	}
-	_, err = fmt.Fprintf(e.out, "%s%s", fromDTMHeader, settings)
+	_, err = fmt.Fprintf(e.out, "%s%s", header, settings)
 	return err
 }

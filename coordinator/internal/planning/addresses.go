@@ -17,7 +17,8 @@ func (s *submission) checkAddresses(ctx context.Context, table *registry.Table) 
 	if table == nil {
 		return nil
 	}
-	rules := urlRules{table: table, mode: s.spec.Mode, clientTries: s.clientTries, onlyPlanned: s.SkipCommitChecks, allowNoTry: s.AllowNoTry}
+	rules := urlRules{table: table, mode: s.spec.Mode, clientTries: s.clientTries, onlyPlanned: s.SkipCommitChecks, allowNoTry: s.AllowNoTry,
+		isStrict: s.Owners()[s.slot()].Strict}
 	for i := range s.spec.Branches {
 		b := &s.spec.Branches[i]
 		if err := rules.check(b); err != nil {

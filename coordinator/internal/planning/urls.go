@@ -41,6 +41,8 @@ type urlRules struct {
 	onlyPlanned bool
 	// allowNoTry admits a branch without a try, unless its participant makes plans.
 	allowNoTry bool
+	// isStrict refuses every step of a saga or of XA at a replicated participant, and not only those at a TCC branch's URLs.
+	isStrict bool
 }
 
 func (r urlRules) covers(p *registry.Participant) bool {
@@ -92,7 +94,12 @@ func (r urlRules) needsTry(p *registry.Participant) bool {
 func (r urlRules) checkOtherCalls(b *txn.Branch) error {
 	tccOps := []string{protocol.OpTry, protocol.OpConfirm, protocol.OpCancel, protocol.OpApply, protocol.OpHold}
 	for _, url := range []string{b.Try, b.Confirm, b.Cancel} {
-		if p, found := splitURL(r.table, url); r.covers(p) && slices.Contains(tccOps, path.Base(found)) {
+		p, found := splitURL(r.table, url)
+		isTCCOperation := r.covers(p) && slices.Contains(tccOps, path.Base(found))
+		if isStep := r.mode == txn.ModeSaga || r.mode == txn.ModeXA; isStep && isReplicated(p) && (r.isStrict || isTCCOperation) {
+			return fmt.Errorf("%s has replicated accounts, and their replicas would lack the effect of a %s step; use TCC with a try, a confirm and a cancel", p.Name, r.mode)
+		}
+		if isTCCOperation {
 			return fmt.Errorf("%s%s%s belongs to a TCC branch, which needs its own try, confirm and cancel", registry.Scheme, p.Name, found)
 		}
 	}
