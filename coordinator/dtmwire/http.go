@@ -210,7 +210,11 @@ func (s *Server) httpPrepareWorkflow(w http.ResponseWriter, r *http.Request) {
 		if errors.As(err, &f) && f.RetryAfter > 0 {
 			w.Header().Set("Retry-After", retryAfter(f.RetryAfter))
 		}
-		http.Error(w, text, http.StatusInternalServerError)
+		status := http.StatusInternalServerError
+		if f != nil && f.Kind == FaultOverloaded {
+			status = http.StatusTooManyRequests
+		}
+		http.Error(w, text, status)
 	}
 }
 

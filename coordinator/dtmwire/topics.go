@@ -76,6 +76,8 @@ func (t *Topics) change(ctx context.Context, name string, f func(p engine.KVPair
 		switch err := t.kv.Set(ctx, p); {
 		case err == nil:
 			return nil
+		case errors.As(err, new(*Fault)):
+			return err
 		case !errors.Is(err, engine.ErrConflict):
 			return &Fault{Kind: FaultUnavailable, Text: err.Error()}
 		}

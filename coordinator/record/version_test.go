@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/lockstep-tx/lockstep/coordinator/record/recordpb"
+	"github.com/lockstep-tx/lockstep/coordinator/txn"
 	"github.com/lockstep-tx/lockstep/region/format"
 )
 
@@ -37,6 +38,23 @@ func TestNewerFormatIsNotReportedAsCorrupt(t *testing.T) {
 		seal := &recordpb.Event{Kind: uint32(KindSeal), Epoch: 101, Seq: 1, Chain: make([]byte, 32), FormatVersion: version}
 		if err := decodeEvent(encode(seal)); !errors.Is(err, want) {
 			t.Errorf("seal of version %d: got %v, want %v", version, err, want)
+		}
+	}
+}
+
+func TestOnlyAnUndecidedGlobalSagaIsRefusedByOlderReleases(t *testing.T) {
+	older := format.Record
+	older.Version = CompressedFormat
+	for _, state := range []txn.State{
+		{Mode: txn.ModeSaga, Phase: txn.PhaseRunning, Opt: txn.Options{Durability: txn.Global}},
+		{Mode: txn.ModeSaga, Phase: txn.PhaseRunning},
+		{Mode: txn.ModeSaga, Phase: txn.PhaseAborting, Opt: txn.Options{Durability: txn.Global}},
+		{Mode: txn.ModeTCC, Phase: txn.PhaseRunning, Opt: txn.Options{Durability: txn.Global}},
+	} {
+		raw, err := (&Tx{State: state}).Encode()
+		want := state.Mode == txn.ModeSaga && state.Phase == txn.PhaseRunning && state.Opt.Durability == txn.Global
+		if isRefused := errors.Is(checkVersion(older, raw), format.ErrNewer); err != nil || isRefused != want {
+			t.Errorf("a %s %s that is %s: refused %v, %v", state.Opt.Durability, state.Mode, state.Phase, isRefused, err)
 		}
 	}
 }

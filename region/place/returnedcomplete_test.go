@@ -62,3 +62,23 @@ func TestAnOwnerGetsNoRecordThatItMayHaveForgotten(t *testing.T) {
 		}
 	}
 }
+
+func TestAHandBackDoesNotAwaitAnUndecidedTransaction(t *testing.T) {
+	for mode, wantRequests := range map[txn.Mode]int{txn.ModeSaga: 0, txn.ModeWorkflow: 0, txn.ModeMsg: 1} {
+		state, requests := txn.State{Gid: "g", Mode: mode, Phase: txn.PhasePrepared, Opt: txn.Options{Durability: txn.Global}}, 0
+		p := &Place{diverged: map[txn.Gid]Diverged{}, cfg: Config{Self: "east", Log: slog.New(slog.DiscardHandler),
+			Topology: &topology.File{Regions: map[string]topology.Region{"west": {Grpc: []string{"unused"}}}},
+			Forward: forwards(func(req engine.Request) (engine.Reply, error) {
+				if requests++; req.Event != nil {
+					return engine.Reply{}, engine.ErrUnavailable
+				}
+				return engine.Reply{State: state}, nil
+			}),
+			Decided: func(context.Context, int, txn.Gid) (*record.Tx, error) { return nil, nil },
+		}}
+		owner := slot.Owner{Region: "west", Epoch: 202, Status: slot.Active, Strict: true, Lost: 101, Risk: slot.Risk{Complete: true}}
+		if err := p.Returned(t.Context(), engine.Move{Owner: owner}, &record.Tx{State: state}); err != nil || requests != wantRequests {
+			t.Errorf("%s: %d requests to the owner, %v", mode, requests, err)
+		}
+	}
+}

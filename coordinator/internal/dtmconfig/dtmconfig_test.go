@@ -1,7 +1,10 @@
 package dtmconfig
 
 import (
+	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 )
@@ -38,5 +41,24 @@ func TestBadFilesNameTheCause(t *testing.T) {
 		if _, err := Convert(strings.NewReader(file)); err == nil || !strings.Contains(err.Error(), cause) {
 			t.Errorf("%.40s: %v, want %q", file, err, cause)
 		}
+	}
+}
+
+func TestJoinRegion(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "regions.yaml")
+	const regions = "arbiter: [a:1]\nregions:\n  east: {grpc: [e:2], admin: ['http://e:3'], kafka: [k:4]}\n  west: {grpc: [w:2], admin: ['http://w:3'], kafka: [k:5]}\n"
+	if err := os.WriteFile(file, []byte(regions), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	got, err := Convert(strings.NewReader("GrpcPort: 9"))
+	if err := errors.Join(err, got.JoinRegion(file, "east")); err != nil {
+		t.Fatal(err)
+	}
+	want := "map[admin-addr:e:3 data-dir:/var/lib/lockstep embedded:true grpc-addr:e:2 region:east regions-file:" + file + " survive:region]"
+	if fmt.Sprint(got.Settings) != want || len(got.Skipped) != 1 {
+		t.Errorf("%+v", got)
+	}
+	if err := got.JoinRegion(file, "north"); err == nil || !strings.Contains(err.Error(), "only [east west]") {
+		t.Errorf("an unknown region: %v", err)
 	}
 }

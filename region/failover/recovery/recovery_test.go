@@ -162,3 +162,37 @@ func TestOnlyPositiveEvidenceSettles(t *testing.T) {
 		t.Fatalf("%+v, %v", gone, err)
 	}
 }
+
+func TestASagaIsResumedOnlyAfterACompleteFailoverAndNeverAborted(t *testing.T) {
+	spec := txn.Spec{Mode: txn.ModeSaga, Opt: txn.Options{Durability: txn.Global}, Branches: []txn.Branch{{ID: "01", Try: "http://ship"}}}
+	saga, _, err := txn.Step(txn.State{Gid: "g"}, txn.Submit{At: 1, Epoch: 201, Spec: spec})
+	if err != nil {
+		t.Fatal(err)
+	}
+	raw, err := (&record.Tx{State: saga}).EncodeOpen(201)
+	if err != nil || !record.IsKept(raw) {
+		t.Fatalf("kept: %v, %v", record.IsKept(raw), err)
+	}
+	open := map[txn.Gid][]byte{"g": raw}
+	for name, c := range map[string]struct {
+		known     Known
+		inDoubt   bool
+		keptEpoch uint64
+	}{
+		"complete":                        {Known{Open: open, Complete: true}, false, 201},
+		"complete, after a handover":      {Known{Open: open, Records: [][]byte{raw}, Complete: true}, false, 201},
+		"incomplete":                      {Known{Open: open}, true, 201},
+		"incomplete, after a restore":     {Known{Open: open, RestoredEpoch: 301}, true, 0},
+		"carried, without an open record": {Known{Records: [][]byte{raw}, Complete: true}, true, 0},
+	} {
+		c.known.Finished = func(txn.Gid) (bool, error) { return false, nil }
+		out, err := Drive(c.known)
+		if err != nil || len(out) != 1 {
+			t.Fatalf("%s: %d records, %v", name, len(out), err)
+		}
+		tx, err := record.Decode(out[0])
+		if err != nil || tx.State.Phase != txn.PhaseRunning || tx.State.InDoubt != c.inDoubt || tx.KeptEpoch != c.keptEpoch {
+			t.Errorf("%s: %+v, %v", name, tx, err)
+		}
+	}
+}

@@ -1,0 +1,212 @@
+package engine
+
+import (
+	"errors"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/coordinator/record"
+	"github.com/lockstep-tx/lockstep/coordinator/txn"
+	"github.com/lockstep-tx/lockstep/region/slot"
+)
+
+func twoSteps(durability txn.Durability) txn.Spec {
+	return txn.Spec{Mode: txn.ModeSaga, Opt: txn.Options{Durability: durability, RetryInterval: time.Hour}, Branches: []txn.Branch{
+		{ID: "01", Try: "http://pay", Cancel: "http://refund"}, {ID: "02", Try: "http://ship", After: []int{0}},
+	}}
+}
+
+// storedSaga is a saga as the store has it after its submit at time 1.
+func storedSaga(t *testing.T, gid txn.Gid, durability txn.Durability, keptEpoch uint64) *record.Tx {
+	t.Helper()
+	state, _, err := txn.Step(txn.State{Gid: gid}, txn.Submit{At: 1, Epoch: 101, Spec: twoSteps(durability)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return &record.Tx{State: txn.Reloaded(state), KeptEpoch: keptEpoch}
+}
+
+func reload(c *Core, at int64, txs ...*record.Tx) {
+	c.Hold(at, Claim{Slot: slot.Of("g"), Term: 2, Epoch: 201}, txs)
+}
+
+// keepAll answers the writes to the arbiter and the store, and returns the calls and the number of open records.
+func keepAll(c *Core) (calls []*Call, openWrites int) {
+	for range 3 {
+		out := writeAll(c)
+		calls = append(calls, out.Calls...)
+		for _, d := range out.Decisions {
+			stands := d.Body
+			if d.OpenVersion > 0 {
+				stands, openWrites = nil, openWrites+1
+			}
+			c.Arbitrated(1, d, stands)
+		}
+	}
+	return calls, openWrites
+}
+
+func TestAWaitingSagaWritesNothingToTheArbiter(t *testing.T) {
+	t.Parallel()
+	c := strictCore()
+	c.Ask(1, Request{Gid: "g", Event: txn.Submit{Spec: twoSteps(txn.Regional)}, Want: WantAccepted})
+	calls, writes := keepAll(c)
+	if len(calls) != 1 || writes != 1 {
+		t.Fatalf("the submit made %d calls and %d writes", len(calls), writes)
+	}
+	c.Replied(2, CallResult{Call: calls[0], Outcome: txn.Ongoing})
+	c.Flush(10_000)
+	if _, writes := keepAll(c); writes != 0 {
+		t.Errorf("a retry made %d writes", writes)
+	}
+}
+
+func TestAReloadedSagaLearnsOfAStoredAbortBeforeItSendsAStep(t *testing.T) {
+	t.Parallel()
+	saga := storedSaga(t, "g", txn.Global, 101)
+	inFlight, _, _ := txn.Step(saga.State, txn.Tick{At: 2, Epoch: 101})
+	refused, _, _ := txn.Step(inFlight, txn.Reply{At: 3, Epoch: 101, Branch: "01", Op: txn.OpAction, Attempt: 2, Outcome: txn.Refused})
+	abort := &record.Tx{State: refused}
+	if err := abort.Close(); err != nil {
+		t.Fatal(err)
+	}
+	c := strictCore()
+	reload(c, 5, saga)
+	c.Expire(5)
+	if calls := c.Drain().Calls; len(calls) > 0 {
+		t.Fatalf("it sent %s at once", calls[0].URL)
+	}
+	c.Arbitrated(5, writeAll(c).Decisions[0], abort.Closed)
+	c.Expire(5)
+	if calls, _ := keepAll(c); len(calls) != 1 || calls[0].URL != "http://refund" {
+		t.Errorf("it sent %+v, want the refund", calls)
+	}
+}
+
+func TestPastTheLimitNewSagasAreRefusedAndRunningOnesContinue(t *testing.T) {
+	t.Parallel()
+	c := strictCore()
+	c.lim.OpenBytesMax = slot.Count * 2 * openBytesMin
+	submit := func(gid txn.Gid, spec txn.Spec) error {
+		asked := c.Ask(1, Request{Gid: gid, Event: txn.Submit{Spec: spec}, Want: WantAccepted})
+		keepAll(c)
+		_, _, err := asked.Answer()
+		return err
+	}
+	c.Ask(1, Request{Gid: "g", Event: txn.Submit{Spec: twoSteps(txn.Global)}, Want: WantAccepted})
+	calls, _ := keepAll(c)
+	message := txn.Spec{Mode: txn.ModeMsg, Branches: []txn.Branch{{ID: "01", Confirm: "http://mail"}}}
+	if err := errors.Join(submit("{g}2", twoSteps(txn.Global)), submit("{g}message", message), submit("{g}2", twoSteps(txn.Global))); err != nil {
+		t.Fatal(err)
+	}
+	if err := submit("{g}3", twoSteps(txn.Global)); !errors.Is(err, ErrOverloaded) {
+		t.Fatalf("the third saga: %v", err)
+	}
+	for range 2 {
+		c.Replied(2, CallResult{Call: calls[0], Outcome: txn.Done})
+		calls, _ = keepAll(c)
+	}
+	if err := submit("{g}3", twoSteps(txn.Global)); err != nil {
+		t.Errorf("after the first has committed: %v", err)
+	}
+}
+
+func TestTheModeStoresSagasFromBeforeTheSwitchOrARestore(t *testing.T) {
+	t.Parallel()
+	for name, saga := range map[string]*record.Tx{"regional": storedSaga(t, "g", txn.Regional, 0), "before a restore": storedSaga(t, "g", txn.Global, 101)} {
+		c := strictCore()
+		reload(c, 1, saga)
+		e := c.slots[slot.Of("g")].txs["g"]
+		c.protectOpen(1, 201)
+		c.Arbitrated(1, writeAll(c).Decisions[0], nil)
+		if c.isProtected(e) {
+			t.Errorf("%s: it is protected before the store has it", name)
+		}
+		keepAll(c)
+		c.protectOpen(1, 201)
+		if _, writes := keepAll(c); !c.isProtected(e) || writes != 0 {
+			t.Errorf("%s: protected: %v, after %d more writes", name, c.isProtected(e), writes)
+		}
+	}
+}
+
+func TestAReturnedSagaIsResumedAndHoldsNoRegionUp(t *testing.T) {
+	t.Parallel()
+	for name, tc := range map[string]struct {
+		isInDoubt, staysInDoubt bool
+		returnedEpoch           uint64
+	}{
+		"running":                       {returnedEpoch: 102},
+		"in doubt":                      {isInDoubt: true, returnedEpoch: 102},
+		"in doubt since a later loss":   {isInDoubt: true, staysInDoubt: true, returnedEpoch: 101},
+		"running since an earlier loss": {returnedEpoch: 101},
+	} {
+		c, here := strictCore(), storedSaga(t, "g", txn.Global, 102)
+		here.State.InDoubt = tc.isInDoubt
+		reload(c, 1, here)
+		asked := c.Ask(1, Request{Gid: "g", Event: Returned{Tx: *storedSaga(t, "g", txn.Global, tc.returnedEpoch)}, Want: WantAccepted})
+		keepAll(c)
+		reply, isAnswered, err := asked.Answer()
+		if !isAnswered || err != nil || reply.State.Phase != txn.PhaseRunning || reply.State.InDoubt != tc.staysInDoubt {
+			t.Errorf("%s: answered %v, %s, in doubt %v, %v", name, isAnswered, reply.State.Phase, reply.State.InDoubt, err)
+		}
+	}
+}
+
+func TestManyReloadedSagasAreNotDueAtOnce(t *testing.T) {
+	t.Parallel()
+	const count, now = 3000, 600_000
+	var sagas []*record.Tx
+	for i := range count {
+		sagas = append(sagas, storedSaga(t, txn.Gid(fmt.Sprint("{g}", i)), txn.Global, 101))
+	}
+	c := strictCore()
+	reload(c, now, sagas...)
+	if soon, inTheEnd := len(c.Due(now+1000)), len(c.Due(2*now)); soon < 1000 || soon > 1100 || inTheEnd != count {
+		t.Errorf("%d are due within a second, and %d within the time that they have waited", soon, inTheEnd)
+	}
+}
+
+func TestAnImportBecomesGlobalAndIsStoredBeforeItsNextStep(t *testing.T) {
+	t.Parallel()
+	c, imported := strictCore(), storedSaga(t, "g", txn.Regional, 0)
+	imported.State.Branches[0].Try = ""
+	asked := c.Ask(1, Request{Gid: "g", Event: Adopt{Tx: *imported}, Want: WantAccepted})
+	_, writes := keepAll(c)
+	if reply, _, err := asked.Answer(); err != nil || writes != 1 || reply.State.Opt.Durability != txn.Global {
+		t.Fatalf("%d writes, %s, %v", writes, reply.State.Opt.Durability, err)
+	}
+	c.Expire(5000)
+	if calls, writes := keepAll(c); len(calls) != 1 || writes != 1 {
+		t.Errorf("the step after an empty one: %d calls and %d writes", len(calls), writes)
+	}
+}
+
+type silentRegions struct {
+	Regions
+	isSilent bool
+}
+
+func (r *silentRegions) IsArbiterSilent() bool { return r.isSilent }
+
+type startedCalls []*Call
+
+func (s *startedCalls) Start(c *Call, _ func(CallResult)) { *s = append(*s, c) }
+
+func TestNoStepIsSentWhileTheArbiterIsSilent(t *testing.T) {
+	t.Parallel()
+	c, started, regions := strictCore(), &startedCalls{}, &silentRegions{isSilent: true}
+	c.Ask(1, Request{Gid: "g", Event: txn.Submit{Spec: twoSteps(txn.Global)}, Want: WantAccepted})
+	calls, _ := keepAll(c)
+	r := &Runner{regions: regions, invoker: started}
+	r.startCall(calls[0])
+	r.startCall(&Call{Op: txn.OpConfirm})
+	if len(*started) != 1 || len(r.inbox.queue) != 1 {
+		t.Fatalf("%d calls were sent and %d deferred, want only the confirm sent", len(*started), len(r.inbox.queue))
+	}
+	regions.isSilent = false
+	if r.startCall(calls[0]); len(*started) != 2 {
+		t.Error("the step is not sent once the arbiter answers")
+	}
+}
