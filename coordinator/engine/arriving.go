@@ -226,7 +226,7 @@ func (r *Runner) arrive(ctx context.Context, moves []Move) {
 		reading = readLive(ctx, firstBatch(came[n:])) // The next batch is read while this one is imported.
 		h, k := r.takeArrived(ctx, moves[:n], came[:n], generation)
 		maps.Copy(held, h)
-		clear(came[:n]) // Their encoded records need no memory any more.
+		clear(came[:n]) // Release the encoded records.
 		records, moves, came = records+k, moves[n:], came[n:]
 	}
 	if len(held) > 0 {

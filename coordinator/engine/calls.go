@@ -2,6 +2,7 @@ package engine
 
 import (
 	"slices"
+	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
@@ -41,7 +42,7 @@ func (c *Core) call(e *entry, inv txn.Invoke) *Call {
 		AccountSlot: e.slot.n, AccountEpoch: e.slot.epoch,
 		OpWord: inv.Op.String(), Attempt: inv.Attempt, Protocol: s.Opt.Protocol, Headers: s.Opt.Headers, Timeout: s.RequestTimeout(),
 		Global: s.Opt.Durability == txn.Global, Native: s.Digest != "", BegunAt: s.BegunAt, homeChanges: c.homes.count,
-		isStep: s.IsKeptStepwise(),
+		isStep: s.IsKeptStepwise(), isWithdrawn: s.IsGlobalStepwise() && inv.Op == txn.OpAction && (s.Phase.Decided() || s.Stopped),
 	}
 	if inv.Op == txn.OpQuery || inv.Op == txn.OpCallback {
 		call.URL = s.QueryURL
@@ -82,6 +83,24 @@ func (c *Core) call(e *entry, inv txn.Invoke) *Call {
 		return call
 	}
 	return nil
+}
+
+// silenceWatcher is a Regions that knows when the arbiter last answered.
+type silenceWatcher interface{ IsArbiterSilent() bool }
+
+// startCall holds back withdrawn actions, and the steps of a region that may have been deposed. That is no part of the safety
+// argument. It only makes a late action rarer, which matters for a step without a compensation.
+func (r *Runner) startCall(call *Call) {
+	const silencePause = 2 * time.Second
+	watcher, isWatched := r.regions.(silenceWatcher)
+	switch {
+	case call.isWithdrawn:
+		r.called(CallResult{Call: call, Outcome: txn.Deferred, Text: "the saga was aborted or stopped"})
+	case call.isStep && isWatched && watcher.IsArbiterSilent():
+		r.called(CallResult{Call: call, Outcome: txn.Deferred, RetryAfter: silencePause, Text: "the arbiter does not answer"})
+	default:
+		r.invoker.Start(call, r.called)
+	}
 }
 
 // feeds says that a later branch uses what branch i answers.

@@ -485,6 +485,9 @@ func (c *Core) step(at int64, e *entry, ev txn.Event, p *pending) {
 	if err == nil && p != nil && mayGrow(ev) {
 		err = requireRoom(&e.tx.State, &next)
 	}
+	if becomesKept := before != txn.PhaseNone && next.IsKeptStepwise() && !e.tx.State.IsKeptStepwise(); err == nil && becomesKept {
+		err = c.admitGlobal(next.Mode) // Its submit has asked for global durability.
+	}
 	if err != nil {
 		if c.isRecovering(e.slot.n) {
 			err = doubtUnknown(ev, err)
@@ -561,10 +564,19 @@ func (e *entry) lastGate() *gate { return &e.gates[len(e.gates)-1] }
 
 // Expire ticks every transaction whose wake is due.
 func (c *Core) Expire(at int64) {
-	for {
+	for confirmations, room := 0, 0; ; {
 		e := c.timers.pop(at)
 		if e == nil {
 			return
+		}
+		if e.isUnconfirmed() {
+			if confirmations++; confirmations == 1 {
+				room = c.confirmationRoom()
+			}
+			if confirmations > room {
+				c.timers.set(e, at+1000)
+				continue
+			}
 		}
 		c.step(at, e, txn.Tick{At: at, Epoch: e.slot.epoch}, nil)
 		if e.timer.at != 0 && e.timer.at <= at {

@@ -75,7 +75,9 @@ func (c *Core) Arbitrated(at int64, d Deciding, stands []byte) {
 		c.enqueue(e)
 		return
 	}
-	c.overrule(at, e, stands)
+	if e.tx.Decision.Seq == 0 { // protectDecided sends a decision that has been reported, which nothing overrules.
+		c.overrule(at, e, stands)
+	}
 }
 
 // overrule makes another decision than ours the transaction's: it was there first. Nothing of ours has left; who waits is

@@ -1,10 +1,10 @@
 package engine
 
 import (
+	"cmp"
 	"context"
-	"maps"
+	"fmt"
 	"slices"
-	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
 	"github.com/lockstep-tx/lockstep/region/slot"
@@ -41,8 +41,8 @@ func (c *Core) mustKeepOpen(e *entry) bool {
 	})
 }
 
-// isUnconfirmed reports whether this holder has yet to store a reloaded saga or workflow in the arbiter. It must, before its first call
-// and before it reports a stop. An earlier holder may have stored an abort or a retry there and died before it told the store.
+// isUnconfirmed reports whether this holder has yet to store a reloaded saga or workflow in the arbiter. It must do so before its first call,
+// and before it reports a stop. An earlier holder may have stored an abort or a retry there and died before it wrote to the store.
 // The write returns such a decision, replaces such progress, and refuses any that an earlier holder still sends.
 func (e *entry) isUnconfirmed() bool { return e.saves == 0 && e.tx.State.IsKeptStepwise() }
 
@@ -51,73 +51,12 @@ func isFixedAtBegin(s *txn.State) bool {
 	return s.Mode == txn.ModeTCC && slices.ContainsFunc(s.Branches, func(b txn.Branch) bool { return b.Try != "" })
 }
 
-// lacksOpenRecord reports whether a transaction has acknowledged progress that a survivor would need and not find.
-// Progress that is still on its way to the arbiter has not been acknowledged.
-func (c *Core) lacksOpenRecord(e *entry) bool {
-	if !e.tx.State.IsKeptStepwise() {
-		return e.isInherited && c.mustKeepOpen(e)
-	}
-	return e.saved < e.protectedAt || c.isFromBeforeRestore(e)
-}
-
-func (c *Core) isFromBeforeRestore(e *entry) bool {
-	return e.tx.KeptEpoch != 0 && e.tx.KeptEpoch < c.open.restoredEpoch
-}
-
-// ProtectOpen has the arbiter store the undecided sagas and workflows of strict slots that it lacks: regional ones, which become
-// global, and those that it last stored before it was restored. They may wait for weeks, so the mode cannot wait for their end.
-func (r *Runner) ProtectOpen(ctx context.Context, restoredEpoch slot.Epoch) error {
-	return r.Ask(ctx, func(c *Core, at int64) { c.protectOpen(at, uint64(restoredEpoch)) })
-}
-
-func (c *Core) protectOpen(at int64, restoredEpoch uint64) {
-	const protectsAtOnce = 2000 // This leaves most of the arbiter and the store to new transactions.
-	c.open.restoredEpoch = restoredEpoch
-	if c.open.formatError() != nil {
-		return
-	}
-	room := protectsAtOnce
-	for _, n := range c.Ready() {
-		hs := c.slots[n]
-		if !c.isStrict(n) || hs.still || hs.epoch < restoredEpoch || c.isRecovering(n) {
-			continue
-		}
-		for _, gid := range slices.Sorted(maps.Keys(hs.txs)) {
-			if e := hs.txs[gid]; room > 0 && c.protect(at, e) {
-				room--
-			}
-		}
-	}
-}
-
-// protect starts to store a saga or workflow that the arbiter lacks, and reports whether it has.
-func (c *Core) protect(at int64, e *entry) bool {
-	s := e.tx.State
-	isRunning := s.Mode.IsStepwise() && !s.Phase.Decided() && !s.InDoubt
-	isLacking := s.Opt.Durability != txn.Global || c.isFromBeforeRestore(e)
-	if isUnderWay := e.saved < e.protectedAt; !isRunning || !isLacking || isUnderWay {
-		return false
-	}
-	s.Opt.Durability = txn.Global
-	if requireRoom(&e.tx.State, &s) != nil { // It must finish first.
-		return false
-	}
-	e.tx.State = s
-	given(&e.tx.State)
-	c.perform(at, e, []txn.Effect{txn.Save{}})
-	e.protectedAt = e.version
-	return true
-}
-
 // admitImport checks a transaction from DTM that becomes global in a strict epoch.
 func (c *Core) admitImport(n int, s *txn.State) error {
 	if mayBeDecidedElsewhere := s.InDoubt || s.Labels[txn.RebuiltLabel] != "" || c.isRecovering(n); mayBeDecidedElsewhere {
-		return refuseInStrictEpoch("the import of a transaction that a failed region may have decided")
+		return &txn.Error{Code: txn.CodeInvalid, Gid: s.Gid, Text: "a failed region may have decided it, so nothing was imported; run lockstep region recover first"}
 	}
-	if err := c.admitGlobal(s.Mode); err != nil {
-		return err
-	}
-	return requireRoom(&txn.State{}, s)
+	return cmp.Or(c.open.requireFormat(s.Mode), c.admitGlobal(s.Mode), requireRoom(&txn.State{}, s))
 }
 
 // SlotHolder identifies the holder of a slot among all its holders, past and future.
@@ -166,20 +105,6 @@ func (c *Core) lacks(n int, gid txn.Gid) bool {
 	return c.Holds(n) && c.slots[n].txs[gid] == nil && !c.poison[gid]
 }
 
-// silenceWatcher is a Regions that knows when the arbiter last answered.
-type silenceWatcher interface{ IsArbiterSilent() bool }
-
-// startCall holds back the steps of a region that may have been deposed. That is no part of the safety argument. It only makes
-// a late action rarer, which matters for a step that can refuse and has no compensation.
-func (r *Runner) startCall(call *Call) {
-	const silencePause = 2 * time.Second
-	if watcher, ok := r.regions.(silenceWatcher); ok && call.isStep && watcher.IsArbiterSilent() {
-		r.called(CallResult{Call: call, Outcome: txn.Deferred, RetryAfter: silencePause, Text: "the arbiter does not answer"})
-		return
-	}
-	r.invoker.Start(call, r.called)
-}
-
 // openRecords is what a Core knows about the open records of sagas and workflows.
 type openRecords struct {
 	// checkFormat is Config.CheckOpenFormat.
@@ -191,9 +116,13 @@ type openRecords struct {
 	reloadedAt int64
 }
 
-func (o *openRecords) formatError() error {
+// requireFormat refuses a global transaction that a coordinator of an older release could not continue.
+func (o *openRecords) requireFormat(mode txn.Mode) error {
 	if o.checkFormat == nil {
 		return nil
 	}
-	return o.checkFormat()
+	if err := o.checkFormat(); err != nil {
+		return &txn.Error{Code: txn.CodeInvalid, Text: fmt.Sprintf("this %s transaction could not survive a region yet, so nothing was changed: %v", mode, err)}
+	}
+	return nil
 }

@@ -3,6 +3,7 @@ package engine
 import (
 	"errors"
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -208,5 +209,97 @@ func TestNoStepIsSentWhileTheArbiterIsSilent(t *testing.T) {
 	regions.isSilent = false
 	if r.startCall(calls[0]); len(*started) != 2 {
 		t.Error("the step is not sent once the arbiter answers")
+	}
+}
+
+func TestAnOperatorsCommitOfASagaInDoubtRunsItsRemainingSteps(t *testing.T) {
+	t.Parallel()
+	c, saga := strictCore(), storedSaga(t, "g", txn.Global, 101)
+	saga.State.InDoubt, saga.State.Opt.Timeout, saga.State.Branches[1].Cancel = true, time.Millisecond, "http://recall"
+	reload(c, 5, saga)
+	c.Ask(5, Request{Gid: "g", Event: txn.Resolve{Commit: true, ByOperator: true, Reason: "checked"}, Want: WantAccepted})
+	calls, _ := keepAll(c)
+	if len(calls) != 1 || calls[0].URL != "http://pay" {
+		t.Fatalf("it sent %+v, want its first step", calls)
+	}
+	c.Replied(6, CallResult{Call: calls[0], Outcome: txn.Refused})
+	if calls, _ := keepAll(c); len(calls) != 1 || calls[0].URL != "http://recall" {
+		t.Errorf("it sent %+v, want the compensation of a step that a stale record may lack", calls)
+	}
+}
+
+func TestASagaThatWaitsInItsCompensationDoesNotDelayTheMode(t *testing.T) {
+	t.Parallel()
+	c, saga := strictCore(), storedSaga(t, "g", txn.Regional, 0)
+	saga.State.Phase, saga.State.DecidedAt, saga.Decision.Seq = txn.PhaseAborting, 2, 1
+	if err := saga.Close(); err != nil {
+		t.Fatal(err)
+	}
+	reload(c, 5, saga)
+	e := c.slots[slot.Of("g")].txs["g"]
+	c.protectOpen(5, 0)
+	decisions := c.Drain().Decisions
+	if len(decisions) != 1 || c.isProtected(e) {
+		t.Fatalf("%d decisions were sent, and it is protected: %v", len(decisions), c.isProtected(e))
+	}
+	if c.Arbitrated(5, decisions[0], saga.Closed); !c.isProtected(e) {
+		t.Error("it is not protected once the arbiter has its decision")
+	}
+}
+
+func TestEarlierSagasDoNotFillTheArbiter(t *testing.T) {
+	t.Parallel()
+	c := strictCore()
+	c.lim.OpenBytesMax = slot.Count * openBytesMin
+	reload(c, 1, storedSaga(t, "{g}1", txn.Regional, 0), storedSaga(t, "{g}2", txn.Regional, 0))
+	c.protectOpen(1, 0)
+	if _, writes := keepAll(c); writes != 1 {
+		t.Errorf("%d sagas were stored, and the limit is one", writes)
+	}
+}
+
+func TestASilentArbiterGetsABoundedNumberOfReloadedSagas(t *testing.T) {
+	t.Parallel()
+	var sagas []*record.Tx
+	for i := range 3000 {
+		sagas = append(sagas, storedSaga(t, txn.Gid(fmt.Sprint("{g}", i)), txn.Global, 101))
+	}
+	c := strictCore()
+	reload(c, 1, sagas...)
+	for at, want := range []int{2000, 0} {
+		c.Expire(int64(1 + at*5000))
+		if sent := len(writeAll(c).Decisions); sent != want {
+			t.Errorf("round %d has sent %d, want %d", at, sent, want)
+		}
+	}
+}
+
+func TestAnActionIsNotSentAfterTheAbortThatOvertookIt(t *testing.T) {
+	t.Parallel()
+	c, spec, started := strictCore(), twoSteps(txn.Global), &startedCalls{}
+	spec.Opt.Timeout = time.Second
+	c.Ask(1, Request{Gid: "g", Event: txn.Submit{Spec: spec}, Want: WantAccepted})
+	begin := writeAll(c).Decisions[0]
+	c.Expire(5000)
+	c.Arbitrated(5000, begin, nil)
+	calls, _ := keepAll(c)
+	if (&Runner{invoker: started}).startCall(calls[0]); calls[0].Op != txn.OpAction || len(*started) != 0 {
+		t.Errorf("%s was sent: %v", calls[0].Op, len(*started) != 0)
+	}
+}
+
+func TestOnlyAnUpgradedDeploymentTakesImportsAndGlobalSubmits(t *testing.T) {
+	t.Parallel()
+	prepared, message := storedSaga(t, "g", txn.Regional, 0), record.Tx{State: txn.State{Mode: txn.ModeMsg, Phase: txn.PhasePrepared}}
+	prepared.State.Phase = txn.PhasePrepared
+	for gid, event := range map[txn.Gid]txn.Event{"g": txn.Submit{Spec: twoSteps(txn.Global)}, "{g}new": Adopt{Tx: message}} {
+		c := strictCore()
+		c.open.checkFormat = func() error { return errors.New("an older format") }
+		reload(c, 1, prepared)
+		asked := c.Ask(1, Request{Gid: gid, Event: event, Want: WantAccepted})
+		keepAll(c)
+		if _, _, err := asked.Answer(); err == nil || !strings.Contains(err.Error(), "an older format") {
+			t.Errorf("%T: %v", event, err)
+		}
 	}
 }

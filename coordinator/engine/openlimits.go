@@ -1,7 +1,6 @@
 package engine
 
 import (
-	"fmt"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/record"
@@ -22,6 +21,19 @@ func (o *openRecords) isReloadingMany(at int64) bool {
 	return o.reloads > promptReloads
 }
 
+// confirmationRoom returns how many more reloaded sagas and workflows may be sent to the arbiter now. Each write in flight keeps a
+// goroutine and its encoded record until the arbiter answers.
+func (c *Core) confirmationRoom() int {
+	const writesInFlightMax = 2000
+	room := writesInFlightMax - c.unsaved
+	for _, hs := range c.slots {
+		if hs != nil {
+			room -= hs.deciding
+		}
+	}
+	return room
+}
+
 // openBytesMin is the least that an open record counts, because each also takes memory in a coordinator.
 const openBytesMin = 1 << 10
 
@@ -40,11 +52,11 @@ func (c *Core) admitGlobal(mode txn.Mode) error {
 	if mode == txn.ModeTCC || mode == txn.ModeMsg {
 		return nil
 	}
-	if err := c.open.formatError(); err != nil {
-		return &txn.Error{Code: txn.CodeInvalid, Text: fmt.Sprintf("a %s transaction cannot survive a region yet, so nothing was started: %v", mode, err)}
+	if err := c.open.requireFormat(mode); err != nil {
+		return err
 	}
 	if mode.IsStepwise() && c.isOpenLimitReached() {
-		return &OverloadedError{Why: "the unfinished sagas and workflows fill half of --arbiter-budget-mib", RetryAfter: 5 * time.Second}
+		return &OverloadedError{Why: "the unfinished sagas and workflows fill half of --arbiter-budget-mib; repeat the request when some have finished, or raise that flag", RetryAfter: 5 * time.Second}
 	}
 	return nil
 }

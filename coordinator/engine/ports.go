@@ -265,6 +265,8 @@ type Call struct {
 	homeChanges uint64
 	// isStep marks an action or callback of an undecided global saga or workflow.
 	isStep bool
+	// isWithdrawn marks an action of a global saga that was aborted or stopped while the action waited for the arbiter.
+	isWithdrawn bool
 }
 
 // BegunMark returns the value of the header Lockstep-Begun, or "". An unknown time becomes the earliest one for a confirm

@@ -32,7 +32,7 @@ type GlobalDecision struct {
 	// OpenBranches is the number of branches in an undecided record.
 	OpenBranches int
 	// OpenTerm is the holder's term. The write fails with ErrOutdated if a later holder has stored an undecided record.
-	// It is 0 for a decision that no such record can make wrong.
+	// It is 0 for the decision of an Execute, whose branches are fixed.
 	OpenTerm Term
 }
 

@@ -60,8 +60,8 @@ func (c *Core) returned(at int64, e *entry, p *pending, theirs *record.Tx) {
 // returnedStepwise takes back a global saga or workflow that is undecided on both sides. The record here comes from the arbiter, which
 // stored every step before the failed region did, so the returned one adds no progress.
 //
-// It does end a doubt, unless it is from an earlier loss. It proves that the failed region still ran the transaction through the
-// arbiter, so the record here is current. An abort instead could refund a saga whose irreversible step has run.
+// The returned record ends a doubt, unless it is from an earlier loss. It proves that the failed region still ran the transaction
+// through the arbiter, so the record here is current. An abort instead could refund a saga whose irreversible step has run.
 func (c *Core) returnedStepwise(at int64, e *entry, p *pending, theirs *record.Tx) {
 	e.waiting = append(e.waiting, p)
 	effects := []txn.Effect{txn.Answer{Milestone: txn.Accepted}}

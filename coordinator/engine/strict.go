@@ -86,7 +86,7 @@ func refuseInStrictEpoch(what string) error {
 func (c *Core) isProtected(e *entry) bool {
 	s := &e.tx.State
 	isFromBefore := s.Phase.Decided() && !e.arbitrated && e.tx.Decision.Seq != 0 // A restore of the arbiter may have lost its decision.
-	return e.journal || isCanary(s.Mode, s.Labels) || s.Opt.Durability == txn.Global && !s.InDoubt && !isFromBefore && !c.lacksOpenRecord(e)
+	return e.journal || e.arbitrated && s.Mode.IsStepwise() || isCanary(s.Mode, s.Labels) || s.Opt.Durability == txn.Global && !s.InDoubt && !isFromBefore && !c.lacksOpenRecord(e)
 }
 
 func isCanary(mode txn.Mode, labels map[string]string) bool {

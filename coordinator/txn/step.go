@@ -463,6 +463,10 @@ func (w *work) resolve(e Resolve) error {
 	if b := w.s.refusedBranch(); e.Commit && b != nil {
 		return w.s.refuse(CodePhase, "branch %q refused its part: it cannot be committed; abort it", string(b.ID))
 	}
+	if e.Commit && e.ByOperator && w.s.IsKeptStepwise() {
+		w.resume()
+		return nil
+	}
 	if e.Commit && !e.ByOperator && w.mayExceedLostCommit() {
 		w.awaitRecord()
 		return nil

@@ -17,6 +17,24 @@ func (s *State) IsGlobalStepwise() bool { return s.Mode.IsStepwise() && s.Opt.Du
 // it completes or compensates every step that a deposed coordinator may still send.
 func (s *State) IsKeptStepwise() bool { return s.IsGlobalStepwise() && !s.Phase.Decided() }
 
+// resume is an operator's commit of a global saga or workflow in doubt. Deciding at once would report steps that never ran as done,
+// so its remaining steps run, without a timeout or retry limit. The record may be stale, so a later refusal compensates every step.
+func (w *work) resume() {
+	w.s.InDoubt, w.s.Stopped = false, false
+	w.s.Opt.Timeout, w.s.Opt.RetryLimit = 0, 0
+	if w.s.Mode == ModeSaga {
+		w.s.Phase = PhaseRunning
+	}
+	w.own()
+	for i := range w.s.Branches {
+		one := &w.s.Branches[i].One
+		one.Attempts = max(one.Attempts, 1)
+	}
+	w.touch()
+	w.emit(Save{}, Answer{Accepted})
+	w.advance()
+}
+
 // hasGlobalLimit reports whether GlobalBytesMax applies. A workflow would reach it only after a step had run.
 func hasGlobalLimit(mode Mode, opt *Options) bool {
 	return opt.Durability == Global && mode != ModeWorkflow
@@ -29,7 +47,7 @@ func (sp *Spec) MayAbortAfterIrreversibleStep() bool {
 }
 
 // Staggered delays the calls of a reloaded saga or workflow, so that many of them are not due at once. The delay is shorter than
-// both its retry interval and the time since its last progress, so one that was in flight continues soon. Its deadline stands.
+// both its retry interval and the time since its last progress, so one that was in flight continues soon. Its deadline is unchanged.
 func Staggered(s State, at int64) State {
 	spread := min(s.retryInterval(), at-s.UpdatedAt)
 	if spread <= 0 {

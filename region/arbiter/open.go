@@ -91,7 +91,7 @@ func (a *Arbiter) Lookup(ctx context.Context, gid string, epoch slot.Epoch) (dec
 	return decision, response.Responses[1].GetResponseRange().GetCount() > 0, nil
 }
 
-// RemoveOpen deletes the open record of d.Gid if the slot is at d.Epoch, and a holder before d.Term has written it. It reports whether it has.
+// RemoveOpen deletes the open record of d.Gid if the slot is at d.Epoch, and a holder before d.Term has written it. It reports whether it deleted one.
 func (a *Arbiter) RemoveOpen(ctx context.Context, d Decision) (bool, error) {
 	key := openKey(d.Slot, d.Gid)
 	isFromEarlierHolder := clientv3.Compare(clientv3.Value(key), "<", holderOrder(d, d.Term))

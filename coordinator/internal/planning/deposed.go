@@ -45,9 +45,9 @@ func (p *Planner) confirmAbsent(ctx context.Context, owners *slot.Map, gid txn.G
 	}
 	_, err = next(ctx, engine.Request{Gid: gid, Event: engine.Adopt{Tx: *message}, Want: engine.WantAccepted})
 	if isKnownByNow := hasCode(err, txn.CodeMismatch); err != nil && !isKnownByNow {
-		return fmt.Errorf("recover its submit from the arbiter: %w", err)
+		return fmt.Errorf("recover the submitted message from the arbiter: %w", err)
 	}
-	return errors.New("its submit has just been recovered from the arbiter; repeat the request")
+	return errors.New("the submitted message has just been recovered from the arbiter; repeat the request")
 }
 
 // isWorkflowProgress reports whether a client will run every step that an answer lacks. A new owner may have failed the workflow

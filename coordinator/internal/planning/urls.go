@@ -97,7 +97,7 @@ func (r urlRules) checkOtherCalls(b *txn.Branch) error {
 		p, found := splitURL(r.table, url)
 		isTCCOperation := r.covers(p) && slices.Contains(tccOps, path.Base(found))
 		if isStep := r.mode == txn.ModeSaga || r.mode == txn.ModeXA; isStep && isReplicated(p) && (r.isStrict || isTCCOperation) {
-			return fmt.Errorf("%s has replicated accounts, and their replicas would lack the effect of a %s step; use TCC with a try, a confirm and a cancel", p.Name, r.mode)
+			return fmt.Errorf("%s has replicated accounts, and their replicas would lack the effect of a saga or XA step; use TCC with a try, a confirm and a cancel", p.Name)
 		}
 		if isTCCOperation {
 			return fmt.Errorf("%s%s%s belongs to a TCC branch, which needs its own try, confirm and cancel", registry.Scheme, p.Name, found)

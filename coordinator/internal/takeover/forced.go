@@ -136,7 +136,7 @@ func (s *Service) heads(ctx context.Context, moves []engine.Move) (map[[2]int]he
 // left is what is to be driven on in a slot that was taken.
 type left struct {
 	records [][]byte
-	// withOpen is set if the arbiter has open records in the slot. It returns all records, whereas records is only sure to have the decided ones.
+	// withOpen is set if the arbiter has open records in the slot. It returns all records, whereas records may omit undecided transactions.
 	withOpen func(context.Context) ([][]byte, error)
 	err      error
 	// unposted is why it is not noted what is to be posted of them.

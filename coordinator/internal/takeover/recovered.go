@@ -83,7 +83,7 @@ func (s *Service) recovered(ctx context.Context, slots []int) ([]left, error) {
 		if undecided[n] > 0 {
 			all := k
 			out[i].withOpen = func(ctx context.Context) ([][]byte, error) { return s.driveWithOpen(ctx, n, all) }
-			k.Records = slices.DeleteFunc(slices.Clone(k.Records), record.IsKept) // They have nothing to post, and may be many.
+			k.Records = slices.DeleteFunc(slices.Clone(k.Records), record.IsKept) // Undecided sagas and workflows have no effects to post, and may be many.
 		}
 		out[i].records, out[i].err = recovery.Drive(k)
 	}

@@ -58,7 +58,7 @@ func (k *KV) tryMark(ctx context.Context) (obstacle string, _ error) {
 		return "", err
 	}
 	if at := slices.IndexFunc(local, isTooLarge); at >= 0 {
-		return fmt.Sprintf("its topic %.100q exceeds %d KiB, and needs fewer subscribers", local[at].Key, maxBytes>>10), nil
+		return fmt.Sprintf("its topic %.100q exceeds %d KiB; remove subscribers", local[at].Key, maxBytes>>10), nil
 	}
 	return "", k.mark(ctx)
 }

@@ -80,7 +80,7 @@ type row struct {
 
 func (r *row) isRegional() bool { return len(r.Regional) > 0 }
 
-// isEmpty reports whether the row says no more than its absence would.
+// isEmpty reports whether the row can be deleted.
 func (r *row) isEmpty() bool { return !r.Shared.exists() && !r.isRegional() && !r.Chosen }
 
 // effective returns the list that a region uses.
