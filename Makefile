@@ -438,7 +438,7 @@ bench-history: regions-benchmark ## handover, failover and drift after a million
 bench-growth: regions-benchmark ## only its rate and failover: large stores against small ones
 	@bin/bench-regions-payments --check history --only throughput,failover $(BENCH_ARGS)
 
-SURVIVE_FLAGS = --rows --rate --round-trip --client-wait --long-rows --hang-after --verbose --bin --devctl --dir --keep --check --help
+SURVIVE_FLAGS = --rows --rate --round-trip --client-wait --long-rows --waiting-sagas --hang-after --verbose --bin --devctl --dir --keep --check --help
 
 .PHONY: bench-failover bench-failover-unattended bench-failover-manual
 bench-failover: ## each outage under --survive region, 80 ms apart, at 30 payments a second; flags of history in BENCH_ARGS select bench-failover-manual

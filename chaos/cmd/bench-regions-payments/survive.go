@@ -17,13 +17,17 @@ import (
 // This file measures the outages of package schedules under lockstep serve --survive region.
 
 type surviveCmd struct {
-	Rows       []string      `help:"Measure only these of ${enum}." enum:"${rows}" placeholder:"ROW"`
-	Rate       int           `help:"Requests offered per second, over all routes. It should leave a third of the CPU idle." default:"30"`
-	RoundTrip  time.Duration `help:"Round trip between any two of the three sites." default:"80ms"`
-	ClientWait time.Duration `help:"How long the clients ask the service to wait for a decision, in whole seconds. They give up one second later." default:"2s"`
-	LongRows   time.Duration `help:"Duration of the flapping link, the overload and the busy machine." default:"10m"`
-	HangAfter  time.Duration `help:"Fail a row if a single step takes longer than this." default:"5m"`
-	Verbose    bool          `help:"Print each step."`
+	Rows         []string      `help:"Measure only these of ${enum}. waiting-sagas includes kill." enum:"${rows}" placeholder:"ROW"`
+	Rate         int           `help:"Requests offered per second, over all routes. It should leave a third of the CPU idle." default:"30"`
+	RoundTrip    time.Duration `help:"Round trip between any two of the three sites." default:"80ms"`
+	ClientWait   time.Duration `help:"How long the clients ask the service to wait for a decision, in whole seconds. They give up one second later." default:"2s"`
+	LongRows     time.Duration `help:"Duration of the flapping link, the overload and the busy machine." default:"10m"`
+	WaitingSagas int           `help:"Sagas that wait in the killed region in the row waiting-sagas. The submits stop early at a persistent 429." default:"100000"`
+	HangAfter    time.Duration `help:"Fail a row if a single step takes longer than this." default:"5m"`
+	Verbose      bool          `help:"Print each step."`
+
+	// plainKill has the figures of the row kill, once it has passed.
+	plainKill *schedules.Measures
 }
 
 // survivalRow has a row's targets. A duration of 0 means that there is none.
@@ -38,6 +42,8 @@ type survivalRow struct {
 	isSwapped bool
 	// isLong rows last for --long-rows. In an isPlanned row no request may fail.
 	isLong, isPlanned bool
+	// hasSagas adds --waiting-sagas, and compares the row with plainKillRow.
+	hasSagas bool
 }
 
 const (
@@ -50,12 +56,16 @@ const (
 	moveWaitTarget    = 2 * time.Second
 	lagTarget         = 2 * time.Second
 	leastIdle         = 1.0 / 3
+
+	plainKillRow    = "kill"
+	waitingSagasRow = "waiting-sagas"
 )
 
 // survivalRows are named after their outages.
 // A timeline lasts somewhat longer than its target, and is extended if service has not resumed by then.
 var survivalRows = []survivalRow{
-	{name: "kill", resumption: regionLossTarget},
+	{name: plainKillRow, resumption: regionLossTarget},
+	{name: waitingSagasRow, outage: "kill", hasSagas: true},
 	{name: "freeze", resumption: regionLossTarget},
 	{name: "isolation", resumption: regionLossTarget},
 	{name: "database", resumption: partialLossTarget},
@@ -101,8 +111,8 @@ func survivalRowNames() string {
 
 // Run gives each row a new deployment, and continues after a row that fails.
 func (c *surviveCmd) Run(ctx context.Context, shared *common) (failures error) {
-	if c.Rate < 1 || c.RoundTrip < 0 || min(c.LongRows, c.ClientWait) < time.Second || c.HangAfter <= 0 {
-		return errors.New("--rate and --hang-after must be positive, --round-trip must not be negative, and --long-rows and --client-wait must be at least 1s")
+	if min(c.Rate, c.WaitingSagas) < 1 || c.RoundTrip < 0 || min(c.LongRows, c.ClientWait) < time.Second || c.HangAfter <= 0 {
+		return errors.New("--rate, --waiting-sagas and --hang-after must be positive, --round-trip must not be negative, and --long-rows and --client-wait must be at least 1s")
 	}
 	if err := (&proc.Production{Devctl: shared.Devctl, KafkaLibs: proc.KafkaLibs()}).Check(); err != nil {
 		return err
@@ -111,7 +121,7 @@ func (c *surviveCmd) Run(ctx context.Context, shared *common) (failures error) {
 	fmt.Printf("round trip %v; %d requests offered a second (times %d in the overload), at most %d in flight; clients wait %v; long rows last %v\n",
 		c.RoundTrip, c.Rate, schedules.OverloadFactor, schedules.InFlightSeconds*c.Rate, c.ClientWait, c.LongRows)
 	for _, row := range survivalRows {
-		if ctx.Err() != nil || len(c.Rows) > 0 && !slices.Contains(c.Rows, row.name) {
+		if ctx.Err() != nil || !c.isSelected(row) {
 			continue
 		}
 		fmt.Printf("\n%s\n", row.name)
@@ -121,6 +131,11 @@ func (c *surviveCmd) Run(ctx context.Context, shared *common) (failures error) {
 		}
 	}
 	return errors.Join(failures, ctx.Err())
+}
+
+func (c *surviveCmd) isSelected(row survivalRow) bool {
+	isBaseline := row.name == plainKillRow && slices.Contains(c.Rows, waitingSagasRow)
+	return len(c.Rows) == 0 || slices.Contains(c.Rows, row.name) || isBaseline
 }
 
 func (c *surviveCmd) schedule(row survivalRow) schedules.Schedule {
@@ -133,6 +148,9 @@ func (c *surviveCmd) schedule(row survivalRow) schedules.Schedule {
 	s.Rate, s.RoundTripMillis = c.Rate, int(c.RoundTrip.Milliseconds())
 	s.ClientWaitSeconds = int(c.ClientWait.Seconds())
 	s.Scenarios[0].Seconds = row.seconds
+	if row.hasSagas {
+		s.WaitingSagas = c.WaitingSagas
+	}
 	if row.isLong {
 		s.Scenarios[0].Seconds = int(c.LongRows.Seconds())
 	}
@@ -154,6 +172,12 @@ func (c *surviveCmd) measure(ctx context.Context, shared *common, row survivalRo
 	err = schedules.Play(ctx, c.schedule(row), setup, func(o schedules.Outcome) {
 		failure = o.Err
 		row.report(&shared.targets, o)
+		if row.name == plainKillRow && o.Err == nil {
+			c.plainKill = &o.Measures
+		}
+		if row.hasSagas {
+			c.reportSagas(&shared.targets, o)
+		}
 	})
 	if err = errors.Join(failure, err); err != nil || shared.Keep {
 		fmt.Println("  the logs and the schedule are in", dir)

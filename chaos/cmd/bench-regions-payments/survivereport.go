@@ -41,6 +41,9 @@ func (row survivalRow) report(targets *bench.Targets, o schedules.Outcome) {
 	for _, took := range m.Resumptions {
 		duration("until 95% of each route's requests are timely again", took, row.resumption)
 	}
+	if m.Takeover > 0 {
+		duration("until the current regions serve all slots", m.Takeover, 0)
+	}
 	if m.Rejoin > 0 {
 		duration("from the return until the deployment is protected", m.Rejoin, row.rejoin)
 	}

@@ -55,6 +55,9 @@ func (p *player) deploy(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
+	if p.hasSagaLoad() || p.WaitingSagas > 0 {
+		p.startSagas()
+	}
 	if p.hasEvent(unusedOutage) {
 		if p.unused, err = p.startSidecars(ctx, "unused"); err != nil {
 			return err

@@ -74,6 +74,9 @@ func (p *player) startClients(ctx context.Context) (stop func()) {
 	if p.hasCustomers() {
 		each = append(each, p.sendTransfers)
 	}
+	if p.hasSagaLoad() {
+		each = append(each, func(ctx context.Context) { p.sagas.Offer(ctx, p.dtmURLs()) })
+	}
 	if rate := p.openRate(); rate > 0 {
 		return startAll(ctx, append(each, func(ctx context.Context) { p.offer(ctx, rate, InFlightSeconds*rate) }))
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/lockstep-tx/lockstep/chaos/check"
 	"github.com/lockstep-tx/lockstep/chaos/internal/availability"
 	"github.com/lockstep-tx/lockstep/chaos/internal/bench"
+	"github.com/lockstep-tx/lockstep/chaos/internal/sagas"
 	"github.com/lockstep-tx/lockstep/chaos/internal/truth"
 	"github.com/lockstep-tx/lockstep/chaos/proc"
 	"github.com/lockstep-tx/lockstep/coordinator/api/client"
@@ -90,6 +91,8 @@ type player struct {
 	// unused has, by index, the processes of a participant that no request uses.
 	unused   []*proc.Node
 	standing standingParts
+	// sagas is nil in a schedule without them.
+	sagas *sagas.Workload
 	// cycle is the business day that payouts settle, and zone is its time zone.
 	cycle, zone string
 	// payoutRounds is the number of scenarios that have had payouts.
@@ -207,6 +210,11 @@ func (p *player) scenario(ctx context.Context, f Fault, isLast bool) error {
 			return err
 		}
 	}
+	if p.WaitingSagas > 0 {
+		if err := p.startWaitingSagas(ctx, f.Region); err != nil {
+			return err
+		}
+	}
 	first, batches, began := len(p.orders), p.batches(), time.Now()
 	if p.usesWallets() {
 		return p.walletScenario(ctx, f, first)
@@ -215,7 +223,12 @@ func (p *player) scenario(ctx context.Context, f Fault, isLast bool) error {
 	if err != nil {
 		return err
 	}
-	if err := p.settleAndCompare(ctx, f, first); err != nil {
+	if p.sagas != nil {
+		if err := errors.Join(p.notePeakMemory(), p.compareSagas(ctx, f)); err != nil {
+			return err
+		}
+	}
+	if err := errors.Join(p.settleAndCompare(ctx, f, first), p.notePeakMemory()); err != nil {
 		return err
 	}
 	p.outcome.Compared = fmt.Sprintf("%s, %d batches; the daily report, balances, books and messages match the answers, and the %d regions are equal; %s",

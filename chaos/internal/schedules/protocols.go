@@ -132,7 +132,7 @@ func (p *player) try(ctx context.Context, o *order, b client.Branch, region int)
 }
 
 func (p *player) dtmURL(region int, verb string) string {
-	return "http://" + p.d.Regions[region].HTTP[0] + "/api/dtmsvr/" + verb
+	return "http://" + p.d.All()[region].HTTP[0] + "/api/dtmsvr/" + verb
 }
 
 func (p *player) dtm(ctx context.Context, o *order, region int, mode, verb string, fields map[string]any) error {

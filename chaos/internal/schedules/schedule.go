@@ -100,6 +100,8 @@ type Schedule struct {
 	RoundTripMillis int `json:"round_trip_ms,omitempty"`
 	// ClientWaitSeconds is how long the clients ask the payment service to wait for a decision. It defaults to defaultClientWait.
 	ClientWaitSeconds int `json:"client_wait_s,omitempty"`
+	// WaitingSagas is the number of sagas that wait in the slots of the killed region until the end.
+	WaitingSagas int `json:"waiting_sagas,omitempty"`
 	// Standing has those of standingFaults that last from the start of the deployment to its end.
 	Standing []string `json:"standing,omitempty"`
 	// Brief leaves the handover, the payment service and most requests out of a schedule on Setup.Wallets.

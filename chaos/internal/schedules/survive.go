@@ -2,6 +2,7 @@ package schedules
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -61,11 +62,26 @@ func (u *unattended) startLoad(ctx context.Context) { u.stopClients = u.startCli
 
 // lose starts an outage of a region, and returns its end once the survivor has passed all checks.
 func (u *unattended) lose(ctx context.Context, kind, region string) (heal func() error, _ error) {
+	if u.hasSagaLoad() {
+		if err := u.interruptSagas(ctx, region); err != nil {
+			return nil, err
+		}
+	}
 	o, err := u.planOutage(ctx, kind, region, u.To)
 	if err != nil {
 		return nil, err
 	}
-	return o.heal, u.strike(ctx, o)
+	if u.sagas == nil {
+		return o.heal, u.strike(ctx, o)
+	}
+	halfDone, err := u.halfDoneSagas(ctx)
+	if err := errors.Join(err, u.notePeakMemory()); err != nil {
+		return nil, err
+	}
+	if err := u.strike(ctx, o); err != nil {
+		return nil, err
+	}
+	return o.heal, u.requireHalfDone(halfDone)
 }
 
 // strike starts a prepared outage, and checks the survivor.
@@ -80,6 +96,9 @@ func (u *unattended) strike(ctx context.Context, o outage) error {
 		return err
 	}
 	u.effect("%s was out after %.1f s", u.out, time.Since(began).Seconds())
+	if u.hasSagaLoad() {
+		u.sagas.Release()
+	}
 	if err := u.probe(ctx, u.survivor, began); err != nil {
 		return err
 	}
@@ -110,7 +129,10 @@ func (u *unattended) strike(ctx context.Context, o outage) error {
 func (u *unattended) pauseAndCompare(ctx context.Context) error {
 	u.stopClients()
 	u.recorder.Step("clients paused: the suite compares the money")
-	return u.compareSurvivor(ctx, u.survivor)
+	if err := u.compareSurvivor(ctx, u.survivor); err != nil || !u.hasSagaLoad() {
+		return err
+	}
+	return u.compareSurvivorsSagas(ctx, u.survivor)
 }
 
 // awaitSurvivor sets out and survivor. The first current region takes the slots.

@@ -28,6 +28,7 @@ func TestInvalidSurvivalSchedulesAreRefused(t *testing.T) {
 		`"outage" must be`:   func(s *Schedule) { s.Scenarios[0].Outage = "flood" },
 		"keep_finished":      func(s *Schedule) { s.Scenarios[0].Outage = expiredOutage },
 		"require each other": func(s *Schedule) { s.Scenarios[0].Outage = timelineOutage },
+		"the only scenario":  func(s *Schedule) { s.Rate, s.WaitingSagas = 10, 5 },
 		"an event's kind":    func(s *Schedule) { s.Scenarios[1].Timeline[0].Kind = "flood" },
 		"of the event drain": func(s *Schedule) { s.Scenarios[1].Timeline[0].Kind = drainOutage },
 		`"outage" requires`:  func(s *Schedule) { s.Scenarios = []Fault{{Kind: kill, Region: "east", Outage: linkOutage}} },

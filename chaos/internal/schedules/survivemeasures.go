@@ -20,13 +20,16 @@ type Measures struct {
 	// Limits has each route's p99 without a fault plus a second, and Idle the share of the machine's CPU that was idle then.
 	Limits map[string]time.Duration
 	Idle   float64
+	// Takeover is the time from a region's loss until the current regions served all slots. It requires Schedule.Rate.
+	Takeover time.Duration
 	// Rejoin is the time from a region's return until every region was current.
 	Rejoin time.Duration
 	// Move is the time that a drain or a failback took for all of a region's slots.
 	Move time.Duration
 	// Lag is the time from the answer to a payment until every region had posted it, while Kafka was down.
-	Lag  time.Duration
-	Load LoadMeasures
+	Lag   time.Duration
+	Load  LoadMeasures
+	Sagas SagaMeasures
 }
 
 const (
@@ -62,6 +65,7 @@ func (u *unattended) measureFailover(ctx context.Context, since time.Time) error
 	if _, err := u.awaitArbiter(ctx, takesAllSlots, proc.Survival.ServesAllSlots); err != nil {
 		return err
 	}
+	u.outcome.Measures.Takeover = max(u.outcome.Measures.Takeover, time.Since(since))
 	if err := bench.Sleep(ctx, calmFor); err != nil {
 		return err
 	}

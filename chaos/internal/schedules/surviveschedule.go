@@ -138,15 +138,21 @@ func (s Schedule) needsParticipantLinks() bool {
 	return s.RoundTripMillis > 0 || s.hasEvent(networkOutages...) || slices.ContainsFunc(s.Scenarios, func(f Fault) bool { return slices.Contains(networkOutages, f.Outage) })
 }
 
+func (s Schedule) isOneKill() bool {
+	return len(s.Scenarios) == 1 && cmp.Or(s.Scenarios[0].Outage, killOutage) == killOutage
+}
+
 func (s Schedule) validateSurvival() error {
-	const settings = `"rate", "round_trip_ms", "client_wait_s" and "arbiter_budget_mib"`
+	const settings = `"rate", "round_trip_ms", "client_wait_s", "waiting_sagas" and "arbiter_budget_mib"`
 	switch {
-	case min(s.Rate, s.RoundTripMillis, s.ClientWaitSeconds, s.ArbiterBudgetMib) < 0:
+	case min(s.Rate, s.RoundTripMillis, s.ClientWaitSeconds, s.WaitingSagas, s.ArbiterBudgetMib) < 0:
 		return fmt.Errorf("%s must not be negative", settings)
 	case !s.Survives():
-		return need(max(s.Rate, s.RoundTripMillis, s.ClientWaitSeconds, s.ArbiterBudgetMib) == 0, "%s require %s", settings, survive)
+		return need(max(s.Rate, s.RoundTripMillis, s.ClientWaitSeconds, s.WaitingSagas, s.ArbiterBudgetMib) == 0, "%s require %s", settings, survive)
 	case !s.AllRequests:
 		return fmt.Errorf(`%s requires "all_requests"`, survive)
+	case s.WaitingSagas > 0 && (s.Rate == 0 || !s.isOneKill()):
+		return fmt.Errorf(`"waiting_sagas" requires "rate", and the outage %q as the only scenario`, killOutage)
 	}
 	for _, f := range s.Scenarios {
 		switch {
