@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -31,12 +32,19 @@ type Config struct {
 	Idle bool
 	// Keep leaves the logs.
 	Keep bool
+	// Direct omits the proxies and leaves the processes on all cores, as a single coordinator would run. It ignores RTT.
+	Direct bool
+	// ThreeArbiters gives the arbiter three members. It requires Direct.
+	ThreeArbiters bool
+	// Flags are added to the regions' coordinators.
+	Flags []string
 }
 
 // Region is one region's processes, all of them on one core.
 type Region struct {
 	Name   string
 	File   string // its view of the deployment: the other region is behind the delay
+	HTTP   string
 	GRPC   string
 	Admin  string
 	Wallet string // base of the wallets' URLs
@@ -50,6 +58,9 @@ type Region struct {
 
 // Kill ends everything of the region at once; an Apache Kafka that was given is not the bed's.
 func (r *Region) Kill() { r.own.Kill() }
+
+// Coordinator returns the region's coordinator.
+func (r *Region) Coordinator() *proc.Process { return r.own.Coordinators[0].Process() }
 
 // Bed is the two regions, east and west.
 type Bed struct {
@@ -72,6 +83,14 @@ func New(ctx context.Context, o Config) (*Bed, error) {
 	err := b.open(ctx)
 	b.failed = err != nil
 	return b, err
+}
+
+// PIDs lists the processes of the arbiter and the regions.
+func (b *Bed) PIDs() (pids []int) {
+	for _, n := range slices.Concat(b.launcher.Arbiter, b.Regions[0].own.Nodes(), b.Regions[1].own.Nodes()) {
+		pids = append(pids, n.PID())
+	}
+	return pids
 }
 
 func (b *Bed) defers(f func() error) { b.undo = append(b.undo, f) }
@@ -151,6 +170,9 @@ const brokerNice = -10
 
 // link gives an address that reaches to with the delay.
 func (b *Bed) link(to string) (string, error) {
+	if b.o.Direct {
+		return to, nil
+	}
 	d, err := delay("127.0.0.1:0", to, b.o.RTT/2)
 	if err != nil {
 		return "", err
@@ -170,14 +192,18 @@ func (b *Bed) open(ctx context.Context) (err error) {
 		}
 		return os.RemoveAll(b.dir)
 	})
-	a, err := proc.FreeAddrs(24)
+	a, err := proc.FreeAddrs(30)
 	if err != nil {
 		return err
 	}
 	next := func() string { s := a[0]; a = a[1:]; return s }
 	d := &local.Deployment{Bin: b.o.Bin, Dir: b.dir, WorkDir: b.dir, CoordinatorsFirst: true}
 	b.launcher = d
-	d.Arbiter = d.Members(local.Member{Name: "arbiter", Client: next(), Peer: next()})
+	members := []local.Member{{Name: "arbiter", Client: next(), Peer: next()}}
+	if b.o.ThreeArbiters {
+		members = append(members, local.Member{Name: "arbiter2", Client: next(), Peer: next()}, local.Member{Name: "arbiter3", Client: next(), Peer: next()})
+	}
+	d.Arbiter = d.Members(members...)
 	if b.Arbiter, err = b.link(d.Arbiter[0].Addr); err != nil {
 		return err
 	}
@@ -202,9 +228,9 @@ func (b *Bed) planRegion(name string, core int, next func() string) error {
 	if b.o.Keep {
 		level = "--log-level=info"
 	}
-	r := &Region{Name: name, File: dir + ".yaml", GRPC: next(), Admin: next(), Wallet: "http://" + wallet, Journal: "sqlite:" + filepath.Join(dir, "coordinator", "data", "journal.db")}
+	r := &Region{Name: name, File: dir + ".yaml", HTTP: next(), GRPC: next(), Admin: next(), Wallet: "http://" + wallet, Journal: "sqlite:" + filepath.Join(dir, "coordinator", "data", "journal.db")}
 	b.Regions[core] = r
-	own, err := b.launcher.AddRegion(name, local.Addresses{HTTP: "127.0.0.1:0", GRPC: r.GRPC, Admin: r.Admin}, next(), r.File, level)
+	own, err := b.launcher.AddRegion(name, local.Addresses{HTTP: r.HTTP, GRPC: r.GRPC, Admin: r.Admin}, next(), r.File, append([]string{level}, b.o.Flags...)...)
 	if err != nil {
 		return err
 	}
@@ -217,8 +243,10 @@ func (b *Bed) planRegion(name string, core int, next func() string) error {
 	for service, command := range services {
 		own.Services = append(own.Services, &local.Service{Node: b.launcher.Node(name+"/"+service, command)})
 	}
-	for _, n := range own.Nodes() {
-		n.Spec.Path, n.Spec.Args = "taskset", append([]string{"-c", strconv.Itoa(core), n.Spec.Path}, n.Spec.Args...)
+	if !b.o.Direct {
+		for _, n := range own.Nodes() {
+			n.Spec.Path, n.Spec.Args = "taskset", append([]string{"-c", strconv.Itoa(core), n.Spec.Path}, n.Spec.Args...)
+		}
 	}
 	if b.o.Kafka != "embedded" {
 		own.Broker = nil
@@ -249,6 +277,11 @@ func (b *Bed) givenKafka(core int) (string, error) {
 // files writes each region's view. Kafka names its own address to who asks, so that a proxy has to replace it. One partition is
 // what one coordinator per region needs: each further one costs requests to Kafka of its own.
 func (b *Bed) files(ctx context.Context, next func() string) (err error) {
+	if b.o.Direct {
+		view := b.launcher.Topology(nil)
+		view.Partitions = 1
+		return errors.Join(local.WriteRegionsFile(b.Regions[0].File, view), local.WriteRegionsFile(b.Regions[1].File, view))
+	}
 	control := next()
 	proxy := b.launcher.Node("links", local.Command{Program: "lockstep-chaos", Args: []string{"proxy", "--control", control}, Addr: control})
 	for _, r := range b.Regions {

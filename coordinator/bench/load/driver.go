@@ -5,8 +5,11 @@ package load
 
 import "context"
 
-// Branches is the number of branches of every transaction.
+// Branches is the number of branches of every TCC transaction.
 const Branches = 2
+
+// SagaSteps is the number of steps of every saga.
+const SagaSteps = 3
 
 // The APIs by which transactions are run, as bench-load's --api names them.
 const (
@@ -15,6 +18,8 @@ const (
 	Native = "native" // our own API, one call per transaction, HTTP participants; only Lockstep speaks it
 	// NativeBatch is Native with participants that take batches.
 	NativeBatch = "native-batch"
+	// Saga is a sequential saga with DTM's Go SDK over HTTP.
+	Saga = "saga"
 	// PayDTM and PayNative are payments between the ledgers of package payees: with DTM's Go SDK over HTTP, and with our
 	// API in one call.
 	PayDTM    = "pay-dtm"

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"text/tabwriter"
 
+	"github.com/lockstep-tx/lockstep/coordinator/bench/load"
 	"github.com/lockstep-tx/lockstep/coordinator/bench/rig"
 	"github.com/lockstep-tx/lockstep/coordinator/bench/stats"
 )
@@ -75,8 +76,11 @@ func (r *Run) Table(w io.Writer) error {
 			fmt.Fprintln(t, "\t\t\t\t\t\t\t\t\t\t\t\t\t")
 		}
 		m, _ := r.Median(k)
-		ratio := "-"
-		if own, ok := r.Median(Key{rig.Lockstep, k.API, k.Clients}); ok && m.PerSecond > 0 {
+		ratio, ours := "-", rig.Lockstep
+		if k.API == load.Saga {
+			ours = rig.LockstepSurvive
+		}
+		if own, ok := r.Median(Key{ours, k.API, k.Clients}); ok && m.PerSecond > 0 {
 			ratio = fmt.Sprintf("%.2fx", own.PerSecond/m.PerSecond)
 		}
 		fmt.Fprintf(t, "%s\t%d\t%s\t%.0f\t%.2f\t%.2f\t%.0f\t%.0f\t%.1f\t%.1f\t%.1f\t%s\t%d\t\n", k.API, k.Clients, k.Contender,

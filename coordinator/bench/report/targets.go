@@ -107,6 +107,29 @@ func (r *Run) Targets() []Check {
 		}
 		list = append(list, c)
 	}
+	return append(list, r.sagaTargets()...)
+}
+
+// sagaAtLeast is the rate of sagas under --survive region, in multiples of the other contender's.
+var sagaAtLeast = []struct {
+	other   string
+	atLeast float64
+}{
+	{rig.LockstepRegions, 0.6},
+	{rig.DTMPostgres, 1},
+}
+
+func (r *Run) sagaTargets() (list []Check) {
+	own, haveOwn := r.Median(Key{rig.LockstepSurvive, load.Saga, targetClients})
+	for _, t := range sagaAtLeast {
+		c := Check{Text: fmt.Sprintf("saga: throughput with --survive region at least %g times %s", t.atLeast, t.other), Verdict: NotMeasured}
+		if m, ok := r.Median(Key{t.other, load.Saga, targetClients}); ok && haveOwn && m.PerSecond > 0 {
+			ratio := own.PerSecond / m.PerSecond
+			c.Figure = fmt.Sprintf("%.2f (%.0f against %.0f tx/s)", ratio, own.PerSecond, m.PerSecond)
+			c.Verdict = verdict(ratio >= t.atLeast)
+		}
+		list = append(list, c)
+	}
 	return list
 }
 

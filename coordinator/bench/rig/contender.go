@@ -23,6 +23,9 @@ const (
 	DTMMariaDB  = "dtm-mariadb"
 	DTMRedis    = "dtm-redis"
 	DTMRedisAOF = "dtm-redis-aof"
+	// LockstepRegions is two regions and an arbiter, and LockstepSurvive is the same with --survive region.
+	LockstepRegions = "lockstep-regions"
+	LockstepSurvive = "lockstep-survive"
 )
 
 // server is the database server that a contender needs, as the environment names it (deploy/dev writes that).
@@ -37,7 +40,7 @@ var servers = map[string]server{
 
 // Names lists the contenders in the order in which they take turns.
 func Names() []string {
-	return []string{Lockstep, DTMBoltdb, DTMPostgres, DTMMariaDB, DTMRedis, DTMRedisAOF, Ceiling}
+	return []string{Lockstep, LockstepSurvive, LockstepRegions, DTMBoltdb, DTMPostgres, DTMMariaDB, DTMRedis, DTMRedisAOF, Ceiling}
 }
 
 // CheckNames reports contenders that do not exist and, all at once, environment variables that those wanted lack.
@@ -66,7 +69,9 @@ type Contender struct {
 	AdminAddr string // Lockstep's; "" for others
 	ServerPID int    // of its database server; 0 if it has none
 
-	restart func(context.Context) (*proc.Process, error)
+	// otherPIDs are the further processes of a deployment in two regions. They are metered as its server.
+	otherPIDs []int
+	restart   func(context.Context) (*proc.Process, error)
 }
 
 // Start starts a contender on an empty store of its own and waits until it is ready.
@@ -82,6 +87,8 @@ func (r *Rig) StartIn(ctx context.Context, name, dir string) (*Contender, error)
 	switch name {
 	case Lockstep:
 		return r.startLockstep(ctx, dir)
+	case LockstepRegions, LockstepSurvive:
+		return r.startRegions(ctx, name, dir)
 	case Ceiling:
 		return r.startCeiling(ctx, dir)
 	default:

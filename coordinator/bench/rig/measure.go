@@ -49,13 +49,21 @@ func (r *Rig) Measure(ctx context.Context, c *Contender, api string, p load.Plan
 	if err != nil {
 		return Sample{}, err
 	}
+	if len(c.otherPIDs) > 0 {
+		if err := c.awaitQuiet(ctx, r.Dir); err != nil {
+			return s, err
+		}
+	}
+	if api == load.Saga {
+		return s, completeSagas(s.Result, after.Sub(before))
+	}
 	return s, complete(s.Result, after.Sub(before))
 }
 
 // load runs bench-load with more arguments, and reads the meters.
 func (r *Rig) load(ctx context.Context, c *Contender, api string, p load.Plan, more ...string) (Sample, error) {
 	coordinator := c.HTTPBase
-	if api != load.HTTP && api != load.PayDTM {
+	if api != load.HTTP && api != load.Saga && api != load.PayDTM {
 		coordinator = c.GRPCAddr
 	}
 	out, in := io.Pipe()
@@ -93,6 +101,13 @@ func complete(r load.Result, calls noop.Counts) error {
 	if calls.Try < want || calls.Confirm < want {
 		return fmt.Errorf("%w: %d transactions committed, but %d tries and %d confirms instead of %d each",
 			ErrIncomplete, r.TotalOK, calls.Try, calls.Confirm, want)
+	}
+	return nil
+}
+
+func completeSagas(r load.Result, calls noop.Counts) error {
+	if want := int64(r.TotalOK) * load.SagaSteps; calls.Try < want {
+		return fmt.Errorf("%w: %d sagas committed, but %d actions instead of %d", ErrIncomplete, r.TotalOK, calls.Try, want)
 	}
 	return nil
 }
@@ -148,6 +163,13 @@ func (c *Contender) meters(dir string) (m meters, err error) {
 		if m.server, err = proc.ReadTreeUsage(c.ServerPID); err != nil {
 			return m, fmt.Errorf("meters of %s's server: %w", c.Name, err)
 		}
+	}
+	for _, pid := range c.otherPIDs {
+		usage, err := proc.ReadUsage(pid)
+		if err != nil {
+			return m, fmt.Errorf("meters of %s's process %d: %w", c.Name, pid, err)
+		}
+		m.server = m.server.Add(usage)
 	}
 	m.disk, _ = proc.DiskWritten(dir) // not every file system can tell
 	return m, nil

@@ -29,6 +29,7 @@ import (
 var drivers = map[string]func(load.Config) (load.Driver, error){
 	load.HTTP:        dtmsdk.NewHTTP,
 	load.GRPC:        dtmsdk.NewGRPC,
+	load.Saga:        dtmsdk.NewSaga,
 	load.Native:      native.New,
 	load.NativeBatch: native.NewBatched,
 	load.PayDTM:      pay.NewDTM,

@@ -38,6 +38,24 @@ type options struct {
 	check            bool
 }
 
+var allAPIs = []string{load.HTTP, load.GRPC, load.Native, load.NativeBatch, load.Saga}
+
+// takesPart reports whether a contender runs a workload.
+func takesPart(contender, api string) bool {
+	hasRegions := contender == rig.LockstepSurvive || contender == rig.LockstepRegions
+	switch api {
+	case load.Saga:
+		return hasRegions || contender == rig.DTMPostgres
+	case load.Native, load.NativeBatch:
+		return contender == rig.Lockstep
+	}
+	return !hasRegions
+}
+
+func (o options) apisOf(contender string) []string {
+	return slices.DeleteFunc(slices.Clone(o.apis), func(api string) bool { return !takesPart(contender, api) })
+}
+
 func main() {
 	o, err := parse(os.Args[1:])
 	if err != nil {
@@ -64,7 +82,7 @@ func parse(args []string) (o options, err error) {
 	}
 	var clients []string
 	list(&o.contenders, "contenders", strings.Join(rig.Names(), ","), "who takes part")
-	list(&o.apis, "apis", load.HTTP+","+load.GRPC+","+load.Native+","+load.NativeBatch, "of http, grpc, native and native-batch, the last two being Lockstep's alone")
+	list(&o.apis, "apis", strings.Join(allAPIs, ","), "the workloads; only lockstep runs native and native-batch, and only lockstep-survive, lockstep-regions and dtm-postgres run saga")
 	list(&clients, "clients", "1,64,256", "numbers of concurrent clients")
 	f.IntVar(&o.rounds, "rounds", 3, "how often each takes its turn")
 	f.DurationVar(&o.round, "round", 4*time.Second, "measured window of a turn")
@@ -78,7 +96,11 @@ func parse(args []string) (o options, err error) {
 	f.StringVar(&o.jsonPath, "json", "", "also write all samples to this file")
 	f.BoolVar(&o.check, "check", false, "exit with 1 when a target is missed")
 	_ = f.Parse(args)
+	o.contenders = slices.DeleteFunc(o.contenders, func(name string) bool { return slices.Contains(rig.Names(), name) && len(o.apisOf(name)) == 0 })
 	errs := []error{rig.CheckNames(o.contenders)}
+	if len(o.contenders) == 0 {
+		errs = append(errs, errors.New("none of --contenders runs one of --apis; see --help"))
+	}
 	for _, s := range clients {
 		n, err := strconv.Atoi(s)
 		if err != nil || n < 1 {
@@ -87,8 +109,8 @@ func parse(args []string) (o options, err error) {
 		o.clients = append(o.clients, n)
 	}
 	for _, a := range o.apis {
-		if all := []string{load.HTTP, load.GRPC, load.Native, load.NativeBatch}; !slices.Contains(all, a) {
-			errs = append(errs, fmt.Errorf("--apis: no api %q; there are %v", a, all))
+		if !slices.Contains(allAPIs, a) {
+			errs = append(errs, fmt.Errorf("--apis: no api %q; there are %v", a, allAPIs))
 		}
 	}
 	if o.rounds < 1 || o.round <= 0 {
@@ -112,7 +134,10 @@ func run(ctx context.Context, o options) (code int, err error) {
 	if err != nil {
 		return 1, err
 	}
-	turns := len(o.contenders) * len(o.apis) * len(o.clients) * o.rounds
+	turns := 0
+	for _, name := range o.contenders {
+		turns += len(o.apisOf(name)) * len(o.clients) * o.rounds
+	}
 	fmt.Printf("%d cores, %s, fdatasync %s; %d turns of %s, about %s\n", runtime.NumCPU(), runtime.Version(), cost, turns,
 		o.round, (time.Duration(turns) * (o.round + o.warmUp + 300*time.Millisecond)).Round(time.Second))
 	var contenders []*rig.Contender
@@ -157,7 +182,7 @@ func measureAll(ctx context.Context, o options, r *rig.Rig, contenders []*rig.Co
 		for _, api := range o.apis {
 			for round := range o.rounds {
 				for _, c := range contenders {
-					if (api == load.Native || api == load.NativeBatch) && c.Name != rig.Lockstep {
+					if !takesPart(c.Name, api) {
 						continue
 					}
 					if ctx.Err() != nil {
@@ -168,7 +193,7 @@ func measureAll(ctx context.Context, o options, r *rig.Rig, contenders []*rig.Co
 						return res
 					}
 					k := report.Key{Contender: c.Name, API: api, Clients: n}
-					fmt.Printf("%-13s %s %3d clients, round %d: ", c.Name, api, n, round+1)
+					fmt.Printf("%-16s %s %3d clients, round %d: ", c.Name, api, n, round+1)
 					if err != nil {
 						fmt.Println("FAILED:", err)
 						res.Failed = append(res.Failed, fmt.Errorf("%s over %s, %d clients: %w", c.Name, api, n, err))

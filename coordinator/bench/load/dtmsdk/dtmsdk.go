@@ -30,6 +30,12 @@ type httpDriver struct{ dtm, try, confirm, cancel string }
 // NewHTTP returns a driver that runs transactions over HTTP.
 func NewHTTP(c load.Config) (load.Driver, error) {
 	quiet()
+	poolConnections()
+	base := "http://" + c.ParticipantsHTTP
+	return &httpDriver{dtm: c.Coordinator, try: base + "/try", confirm: base + "/confirm", cancel: base + "/cancel"}, nil
+}
+
+func poolConnections() {
 	// The SDK's client keeps three idle connections per host and would open a new one for nearly every call of 64
 	// clients. Its transport can be set from outside, and is, for all contenders alike.
 	dtmcli.GetRestyClient().SetTransport(&http.Transport{
@@ -37,8 +43,6 @@ func NewHTTP(c load.Config) (load.Driver, error) {
 		MaxIdleConnsPerHost: 2048,
 		IdleConnTimeout:     90 * time.Second,
 	})
-	base := "http://" + c.ParticipantsHTTP
-	return &httpDriver{dtm: c.Coordinator, try: base + "/try", confirm: base + "/confirm", cancel: base + "/cancel"}, nil
 }
 
 func (d *httpDriver) Run(context.Context) (err error) {
