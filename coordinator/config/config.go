@@ -62,7 +62,7 @@ type Config struct {
 	Survive          string        `help:"With the value region, every decision is global, and the coordinators fail a region over and back by themselves. Set it on all of them. See docs/survive-region.md." placeholder:"region" group:"Regions"`
 	DrainOnStop      time.Duration `help:"With --survive region: on SIGTERM, the last coordinator of a region first hands its slots to another region, for at most this long. They return after the restart." default:"0s" group:"Regions"`
 	FailbackAfter    time.Duration `help:"With --survive region: how long a region that has rejoined must be healthy before it gets its slots back." default:"60s" group:"Regions"`
-	ArbiterBudgetMib int64         `help:"With --survive region: the arbiter keeps the decisions that a failed region lacks until it uses so many MiB, or half of its quota. 0 means until it is full." default:"512" group:"Regions"`
+	ArbiterBudgetMib int64         `help:"With --survive region: the arbiter keeps the decisions that a failed region lacks until it uses so many MiB, or half of its quota. Unfinished sagas and workflows may use half of it. 0 means until it is full." default:"512" group:"Regions"`
 
 	LogLevel string `help:"Log level: debug, info, warn or error." default:"info" group:"General"`
 	LogJson  bool   `name:"log-json" help:"Write logs as JSON instead of text." group:"General"`

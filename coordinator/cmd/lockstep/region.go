@@ -51,7 +51,7 @@ type regionCmd struct {
 	Remove        regionRemoveCmd        `cmd:"" group:"Set up and change the regions:" help:"Permanently remove a region that owns no slots."`
 	Policy        regionPolicyCmd        `cmd:"" group:"Set up and change the regions:" help:"Show or set the requirements for a forced failover: a second admin, or a recent multi-factor login."`
 	Archive       regionArchiveCmd       `cmd:"" group:"Set up and change the regions:" help:"Move old operations and audit lines from the arbiter to a file."`
-	UpgradeFormat regionUpgradeFormatCmd `cmd:"" group:"Set up and change the regions:" help:"Switch an upgraded deployment to compressed transaction records. Older releases cannot read them."`
+	UpgradeFormat regionUpgradeFormatCmd `cmd:"" group:"Set up and change the regions:" help:"Switch an upgraded deployment to the newest record format, which compresses records and lets sagas, workflows, XA and topics survive a region. Older releases cannot read it."`
 
 	// Settle is the released name of Abandon.
 	Settle regionSettleCmd `cmd:"" hidden:"" help:"The older name of region abandon."`
