@@ -1,7 +1,7 @@
 # A coordinator of region west on its first machine; the second differs in the advertised address alone.
 region: "west"
 regions-file: "/etc/lockstep/regions.yaml"
-# The coordinators fail a region over and back. Sagas, XA and workflows are refused; see docs/survive-region.md.
+# The coordinators fail a region over and back. See docs/survive-region.md.
 survive: "region"
 max-unreplicated-age: 30s
 refuse-moved-etcd: true

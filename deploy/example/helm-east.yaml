@@ -14,7 +14,7 @@ certManager:
 coordinator:
   replicas: 2
   config:
-    # The coordinators fail a region over and back. Sagas, XA and workflows are refused; see docs/survive-region.md.
+    # The coordinators fail a region over and back. See docs/survive-region.md.
     survive: region
     max-unreplicated-age: 30s
     refuse-moved-etcd: true
