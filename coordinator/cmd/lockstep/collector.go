@@ -14,7 +14,10 @@ const (
 	maxGCPercent  = 300
 	minGCPercent  = 100
 	gcTargetBytes = 300 << 20
-	gcMemoryBytes = 850 << 20
+	// Near gcCeilingBytes, as with 100,000 waiting sagas, it collects more often to keep the process within 512 MB.
+	gcCeilingBytes = 360 << 20
+	tightGCPercent = 20
+	gcMemoryBytes  = 850 << 20
 )
 
 // tuneCollector applies the coordinator's defaults for the runtime settings that the operator has not set.
@@ -49,9 +52,11 @@ func followLiveHeap(ctx context.Context) {
 	}, ctx)
 }
 
-// gcPercentFor lets the heap grow to gcTargetBytes.
+// gcPercentFor lets the heap grow to gcTargetBytes, or double if that stays within gcCeilingBytes.
 func gcPercentFor(liveBytes uint64) int {
-	return int(min(max(100*gcTargetBytes/max(liveBytes, 1), 100+minGCPercent), 100+maxGCPercent)) - 100
+	percentUpTo := func(bytes uint64) int { return int(100*bytes/max(liveBytes, 1<<20)) - 100 }
+	usual := min(max(percentUpTo(gcTargetBytes), minGCPercent), maxGCPercent)
+	return min(usual, max(percentUpTo(gcCeilingBytes), tightGCPercent))
 }
 
 // reconMemoryBytes keeps garbage from taking a recon command over 512 MB. The statement limits bound its live data.
