@@ -79,14 +79,15 @@ type Server struct {
 	// Global: there is an arbiter, so that a decision can be durable there (branch header Lockstep-Durability).
 	// GlobalDefault: it is where the client does not say. Set them before serving.
 	Global, GlobalDefault bool
-	// GlobalInEveryMode lets sagas, workflows and XA ask for global durability too. Set it before serving.
-	GlobalInEveryMode bool
-	engine            Engine
-	topics            *Topics
-	allow             URLChecker
-	lim               Limits
-	log               *slog.Logger
-	now               func() time.Time
+	// SurvivesRegion lets sagas, workflows and XA ask for global durability too, and answers the repeat of a commit with success.
+	// Set it before serving.
+	SurvivesRegion bool
+	engine         Engine
+	topics         *Topics
+	allow          URLChecker
+	lim            Limits
+	log            *slog.Logger
+	now            func() time.Time
 	// irreversibleWarnings limits the warning about steps without a compensation.
 	irreversibleWarnings rate.Sometimes
 
@@ -289,5 +290,14 @@ func (s *Server) do(ctx context.Context, req engine.Request, v verb) (engine.Rep
 	if err == nil {
 		return rep, nil
 	}
+	if refused, ok := errors.AsType[*txn.Error](err); ok && s.SurvivesRegion && v == verbSubmit && isRepeatOfCommit(refused) {
+		return engine.Reply{}, nil
+	}
 	return rep, s.fault(err, v)
+}
+
+// isRepeatOfCommit reports whether a submit was refused only because its transaction has committed. DTM answers that with FAILURE.
+// A failover makes such repeats routine, and a client that takes the answer for an abort pays again.
+func isRepeatOfCommit(refused *txn.Error) bool {
+	return refused.Code == txn.CodePhase && refused.Phase == txn.PhaseCommitted && !refused.Stopped
 }

@@ -79,7 +79,7 @@ func (s *Server) durability(mode txn.Mode, headers map[string]string) (txn.Durab
 		return 0, invalid("branch_headers", "%s: %q is neither regional nor global", DurabilityHeader, word)
 	case !s.Global:
 		return 0, invalid("branch_headers", "%s: global needs an arbiter, and this coordinator has none (--regions-file); ask for regional", DurabilityHeader)
-	case !fits && !s.GlobalInEveryMode:
+	case !fits && !s.SurvivesRegion:
 		return 0, invalid("branch_headers", "%s: in a %s work is done before the decision, so that it cannot be global without --survive region; ask for regional, or use TCC", DurabilityHeader, mode)
 	}
 	return txn.Global, nil

@@ -71,15 +71,12 @@ func (c *Core) requireGlobal(spec *txn.Spec) error {
 	spec.Opt.Durability = txn.Global
 	switch {
 	case txn.FitsGlobal(spec) != nil:
-		return refuseInStrictEpoch(fmt.Sprintf("a transaction whose branches exceed %d bytes", txn.GlobalBytesMax))
+		return &txn.Error{Code: txn.CodeInvalid, Text: fmt.Sprintf(
+			"--survive region refuses a transaction whose branches exceed %d bytes; nothing was started; send a reference instead of the data", txn.GlobalBytesMax)}
 	case c.global != nil:
 		return fmt.Errorf("%w: no decision can be written: %w; repeat the request", ErrUnavailable, c.global)
 	}
 	return nil
-}
-
-func refuseInStrictEpoch(what string) error {
-	return &txn.Error{Code: txn.CodeInvalid, Text: "--survive region refuses " + what + "; nothing was started; use a deployment without that flag"}
 }
 
 // isProtected reports whether the loss of this region would lose nothing of a transaction, once the journal has replicated.

@@ -104,3 +104,14 @@ func TestATransactionThatOnlyTheArbiterHasIsNotReportedAsAbsent(t *testing.T) {
 		t.Errorf("the absent saga has run, or a failover would run %v: %v", left, err)
 	}
 }
+
+func TestARepeatedSubmitOfACommitIsNoFailure(t *testing.T) {
+	t.Parallel()
+	regions, _ := regionPair(t, "--survive=region")
+	east, s := regions["east"], openShop(t)
+	for _, mode := range []string{"saga", "msg"} {
+		submit := fmt.Sprintf(`{"gid":%q,"trans_type":%q,"wait_result":true,"steps":[{"action":%q}],"payloads":["{}"]}`, dtmClients(t, east)[0].newGid(), mode, s.url)
+		east.wantDTM(200, "SUCCESS", "submit", submit)
+		regions["west"].wantDTM(200, "SUCCESS", "submit", submit)
+	}
+}

@@ -322,7 +322,7 @@ func (s *Server) build(ctx context.Context) error {
 	guarded := s.traceRequests(&limited{Engine: scoped, rates: newRates(c.BeginsPerSecond), log: s.log, count: s.countRequest})
 	s.wire = dtmwire.New(guarded, s.buildTopics(), allow, dtmwire.Limits{BodyBytes: c.BodyBytesMax, Branches: c.BranchesMax, PayloadBytes: c.PayloadBytesMax, Wait: c.WaitMax}, s.clock.Now, s.log)
 	s.wire.Named, s.wire.Global, s.wire.GlobalDefault = s.regions != nil, s.regions != nil, c.Durability == "global"
-	s.wire.Registry, s.wire.GlobalInEveryMode = c.Registry != "", c.Survive == "region"
+	s.wire.Registry, s.wire.SurvivesRegion = c.Registry != "", c.Survive == "region"
 	s.wire.AuditTopic = func(ctx context.Context, act, topic, url string, err error) {
 		admin.AuditOf(ctx, s.log, act, err, "topic", topic, "url", bare(url))
 	}

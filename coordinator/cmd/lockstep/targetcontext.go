@@ -17,7 +17,7 @@ import (
 )
 
 // anyRegion lists the commands that need no --region. The others read or change one region's own stores.
-var anyRegion = []string{"tx list", "tx show", "tx retry", "tx stop", "tx end", "backup take-over"}
+var anyRegion = []string{"tx list", "tx show", "tx retry", "tx stop", "tx end", "backup take-over", "import-dtm"}
 
 // applyContext loads the regions file of a command that has a target.
 func applyContext(parsed *kong.Context, e *env) error {

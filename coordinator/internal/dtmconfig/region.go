@@ -25,6 +25,8 @@ func (r *Result) JoinRegion(regionsFile, name string) error {
 	}
 	r.Settings["survive"], r.Settings["region"], r.Settings["regions-file"] = "region", name, path
 	if len(region.Grpc) != 1 || len(region.Admin) != 1 {
+		r.Skipped = append(r.Skipped, fmt.Sprintf("the coordinators of %s: set grpc-addr and admin-addr to each one's entries in the regions file, "+
+			"and replace embedded and data-dir with their shared etcd-endpoints and journal-url", name))
 		return nil
 	}
 	admin, err := url.Parse(region.Admin[0])
