@@ -98,7 +98,7 @@ type Arbiter struct {
 
 	cli *clientv3.Client
 	log *slog.Logger
-	dec batcher
+	dec *batcher
 
 	listings, removals *mergedOps
 
@@ -111,7 +111,7 @@ func New(cli *clientv3.Client, log *slog.Logger) *Arbiter {
 		log = slog.New(slog.DiscardHandler)
 	}
 	a := &Arbiter{cli: cli, log: log, listings: newMergedOps(cli), removals: newMergedOps(cli)}
-	a.dec.a = a
+	a.dec = newBatcher(a)
 	return a
 }
 

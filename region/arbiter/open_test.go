@@ -63,8 +63,10 @@ func TestWritesThatShareATransactionAreFencedOneByOne(t *testing.T) {
 		all.Go(func() {
 			gid := fmt.Sprint("g", i)
 			d := arbiter.Decision{Slot: slot.Of(gid), Gid: gid, Epoch: 101, Body: []byte(gid)}
-			if _, err := a.KeepOpen(t.Context(), d, 10, 1); err != nil {
-				t.Error(err)
+			for _, term := range []int64{10, 10, 9} { // The second write is a repeat.
+				if _, err := a.KeepOpen(t.Context(), d, term, 1); errors.Is(err, arbiter.ErrSuperseded) != (term == 9) || term == 10 && err != nil {
+					t.Errorf("term %d: %v", term, err)
+				}
 			}
 			d.Term = []int64{0, 9, 10}[i%3]
 			stands, err := a.Decide(t.Context(), d)

@@ -30,18 +30,29 @@ func (w write) isFenced() bool { return w.isOpen || w.Term != 0 }
 // its successor has registered, and skip the compensation of steps that its successor has sent. The successor stores an open record
 // before it does either, so the term in that record refuses such a decision.
 func (w write) ops() []clientv3.Op {
-	open := openKey(w.Slot, w.Gid)
-	var ops []clientv3.Op
-	if w.isOpen {
-		order := fmt.Sprintf("%s%010d ", holderOrder(w.Decision, w.Term), w.version)
-		ops = []clientv3.Op{unlessAbove(open, order, clientv3.OpPut(open, order+string(w.Body)))}
-	} else {
-		ops = []clientv3.Op{clientv3.OpPut(decKey(w.Slot, w.Gid), string(w.Body)), clientv3.OpDelete(open)}
-	}
+	ops := w.unfencedOps()
 	if !w.isFenced() {
 		return ops
 	}
-	return []clientv3.Op{unlessAbove(open, holderOrder(w.Decision, w.Term+1), ops...)}
+	return []clientv3.Op{unlessAbove(openKey(w.Slot, w.Gid), holderOrder(w.Decision, w.Term+1), ops...)}
+}
+
+// sharedOps is ops with one comparison less. The order of an open record also excludes a later holder's, but does not tell it from
+// a repeat of this write. ErrSuperseded from result therefore only means that nothing was written.
+func (w write) sharedOps() []clientv3.Op {
+	if w.isOpen {
+		return w.unfencedOps()
+	}
+	return w.ops()
+}
+
+func (w write) unfencedOps() []clientv3.Op {
+	open := openKey(w.Slot, w.Gid)
+	if !w.isOpen {
+		return []clientv3.Op{clientv3.OpPut(decKey(w.Slot, w.Gid), string(w.Body)), clientv3.OpDelete(open)}
+	}
+	order := fmt.Sprintf("%s%010d ", holderOrder(w.Decision, w.Term), w.version)
+	return []clientv3.Op{unlessAbove(open, order, clientv3.OpPut(open, order+string(w.Body)))}
 }
 
 // unlessAbove runs ops if a key is absent, or if its value does not sort after a bound.
