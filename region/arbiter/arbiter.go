@@ -24,6 +24,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/lockstep-tx/lockstep/region/batching"
 	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/slot"
 	"google.golang.org/grpc/codes"
@@ -96,9 +97,10 @@ type Arbiter struct {
 	// Caller is the name in the client's credentials, for the audit. Set it before the first use.
 	Caller string
 
-	cli *clientv3.Client
-	log *slog.Logger
-	dec *batcher
+	cli     *clientv3.Client
+	log     *slog.Logger
+	dec     *batcher
+	lookups batching.Merger[*lookedUp]
 
 	listings, removals *mergedOps
 
@@ -112,6 +114,7 @@ func New(cli *clientv3.Client, log *slog.Logger) *Arbiter {
 	}
 	a := &Arbiter{cli: cli, log: log, listings: newMergedOps(cli), removals: newMergedOps(cli)}
 	a.dec = newBatcher(a)
+	a.lookups.Fetch, a.lookups.Timeout = a.lookUpAll, attemptTimeout
 	return a
 }
 

@@ -73,24 +73,6 @@ func (a *Arbiter) CountOpen(ctx context.Context, slots []int) (*[slot.Count]int,
 	return counts, nil
 }
 
-// Lookup returns a gid's decision, or nil, and whether it has an open record. It gives ErrEpoch unless its slot is at an epoch.
-func (a *Arbiter) Lookup(ctx context.Context, gid string, epoch slot.Epoch) (decision []byte, isOpen bool, _ error) {
-	n := slot.Of(gid)
-	reads := []clientv3.Op{clientv3.OpGet(decKey(n, gid)), clientv3.OpGet(openKey(n, gid), clientv3.WithCountOnly())}
-	result, err := a.listings.do(ctx, clientv3.OpTxn([]clientv3.Cmp{isAtEpoch(n, epoch)}, reads, nil))
-	if err != nil {
-		return nil, false, fmt.Errorf("look up %q: %w", gid, err)
-	}
-	response := result.GetResponseTxn()
-	if !response.GetSucceeded() {
-		return nil, false, fmt.Errorf("slot %d: %w (asked in epoch %d)", n, ErrEpoch, epoch)
-	}
-	if kvs := response.Responses[0].GetResponseRange().GetKvs(); len(kvs) > 0 {
-		decision = kvs[0].Value
-	}
-	return decision, response.Responses[1].GetResponseRange().GetCount() > 0, nil
-}
-
 // RemoveOpen deletes the open record of d.Gid if the slot is at d.Epoch, and a holder before d.Term has written it. It reports whether it deleted one.
 func (a *Arbiter) RemoveOpen(ctx context.Context, d Decision) (bool, error) {
 	key := openKey(d.Slot, d.Gid)
