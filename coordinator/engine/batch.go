@@ -244,6 +244,7 @@ func (c *Core) durable(at int64, it *written) {
 			c.release(e, ge)
 		}
 	}
+	c.packIfWaiting(at, e)
 }
 
 func (c *Core) release(e *entry, g gated) {

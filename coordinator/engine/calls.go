@@ -124,6 +124,7 @@ func (c *Core) Replied(at int64, r CallResult) {
 	if e == nil {
 		return
 	}
+	e.unpack()
 	if r.Outcome == txn.Stale && c.reloads[hs.n].allow(at, hs.epoch) {
 		c.out.StaleSlots = append(c.out.StaleSlots, hs.n)
 	}

@@ -93,6 +93,7 @@ type Core struct {
 	owner   func(n int) (slot.Owner, bool)
 	orphans orphanFinder
 	open    openRecords
+	packing packing
 }
 
 // heldSlot is a slot that this process holds or is about to hold.
@@ -148,6 +149,8 @@ type entry struct {
 	paused []pausedCall
 	// original is the failed region's record of a transaction that was rebuilt from its participants. It is not stored.
 	original *txn.State
+	// packed is nil unless tx lacks its steps; see packing.go.
+	packed *packed
 	// saves counts the Saves under this holder. keptOpen is the openVersion that this holder has stored in the arbiter.
 	saves, keptOpen int
 	// protectedAt is the version that must be durable before a saga or workflow from before the switch counts as protected.
@@ -211,7 +214,7 @@ type Change struct {
 
 // NewCore makes an empty core. known may be nil: then the journal is asked for every unknown gid.
 func NewCore(holder string, lim Limits, known Filterer) *Core {
-	return &Core{lim: lim.WithDefaults(), known: known, holder: holder}
+	return &Core{lim: lim.WithDefaults(), known: known, holder: holder, packing: defaultPacking}
 }
 
 // Drain gives what is to be done and forgets it.
@@ -306,6 +309,9 @@ func (c *Core) Apply(at int64, p *pending) {
 		c.read(e, p)
 		return
 	}
+	if e != nil {
+		e.unpack()
+	}
 	event := p.req.Event
 	if err := c.requireCurrentHomes(p.req.Gid, event); err != nil {
 		p.finish(answer{err: err})
@@ -357,9 +363,10 @@ func (c *Core) read(e *entry, p *pending) {
 }
 
 func (e *entry) reply() Reply {
-	tl := e.tx.Timeline
+	tx := e.whole()
+	tl := tx.Timeline
 	tl.Attempts = tl.Attempts[:len(tl.Attempts):len(tl.Attempts)]
-	return Reply{State: e.tx.State, Timeline: tl, Decision: e.tx.Decision, Finish: e.tx.Finish}
+	return Reply{State: tx.State, Timeline: tl, Decision: e.tx.Decision, Finish: e.tx.Finish}
 }
 
 // Found answers a request whose gid the journal knows: it ended, and gets its old answer.
@@ -465,6 +472,7 @@ func (c *Core) admit(mode txn.Mode, ev txn.Event) error {
 
 // step runs one event through the transaction and books what follows. p is nil for events that nobody waits for.
 func (c *Core) step(at int64, e *entry, ev txn.Event, p *pending) {
+	e.unpack()
 	before := e.tx.State.Phase
 	if (before == txn.PhaseRunning || before == txn.PhasePrepared) && c.isRecovering(e.slot.n) {
 		if _, repeat := ev.(txn.Submit); repeat && before == txn.PhaseRunning {

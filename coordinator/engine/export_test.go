@@ -49,6 +49,7 @@ func (r *Runner) HeldForTest(n int) Term { return Term(r.held[n].Load()) }
 func NewStrictCoreForTest() *Core {
 	c := NewCore("me", Limits{}, nil)
 	c.owner = func(int) (slot.Owner, bool) { return slot.Owner{Strict: true}, true }
+	c.packing = packing{} // It packs every entry that it can.
 	return c
 }
 

@@ -39,7 +39,7 @@ func (c *Core) Hold(at int64, claim Claim, loaded []*record.Tx) {
 		again = append(old.settling, old.parked...)
 	}
 	for _, tx := range loaded {
-		c.reloaded(at, hs, tx)
+		c.packIfWaiting(at, c.reloaded(at, hs, tx))
 	}
 	if old != nil && old.term == claim.Prev {
 		c.carry(old, hs)
@@ -201,18 +201,7 @@ func (c *Core) Ready() []int {
 }
 
 // Each calls f for every transaction in memory that the journal does not have finished, in no order.
-func (c *Core) Each(f func(Reply)) {
-	for _, hs := range c.slots {
-		if hs == nil {
-			continue
-		}
-		for _, e := range hs.txs {
-			if !e.journal {
-				f(e.reply())
-			}
-		}
-	}
-}
+func (c *Core) Each(f func(Reply)) { c.eachEntry(func(e *entry) { f(e.reply()) }) }
 
 // Due lists the transactions whose wake is due at the time given.
 func (c *Core) Due(at int64) []txn.Gid {

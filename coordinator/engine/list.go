@@ -98,16 +98,27 @@ func (r *Runner) ListLive(ctx context.Context, f Filter, after LiveCursor, limit
 	var out []Reply
 	err := r.Ask(ctx, func(c *Core, _ int64) {
 		pos := txn.State{BegunAt: after.BegunAt, Gid: after.Gid}
-		c.Each(func(rep Reply) {
-			s := &rep.State
+		var found []*entry
+		keepNewest := func() {
+			sort.Slice(found, func(i, j int) bool { return liveLess(&found[i].tx.State, &found[j].tx.State) })
+			found = found[:min(limit, len(found))]
+		}
+		c.eachEntry(func(e *entry) {
+			s := &e.tx.State
+			if f.Search.Account != "" || f.Search.Text != "" { // Only these read a packed entry's branches.
+				s = &e.whole().State
+			}
 			if !f.Matches(s) || (after.Gid != "" && !liveLess(&pos, s)) {
 				return
 			}
-			out = append(out, rep)
-			if len(out) >= 4*limit+64 {
-				out = newest(out, limit)
+			if found = append(found, e); len(found) >= 4*limit+64 {
+				keepNewest()
 			}
 		})
+		keepNewest()
+		for _, e := range found {
+			out = append(out, e.reply())
+		}
 	})
 	return newest(out, limit), err
 }
@@ -201,9 +212,13 @@ func (r *Runner) LocalSlots() func(n int) bool { return r.holds }
 func (r *Runner) MakeDue(ctx context.Context, after time.Duration, limit int) (done int, more bool, err error) {
 	err = r.Ask(ctx, func(c *Core, at int64) {
 		var late []txn.Gid
-		c.Each(func(rep Reply) {
-			if next := txn.NextWake(&rep.State); next > at+after.Milliseconds() {
-				late = append(late, rep.State.Gid)
+		c.eachEntry(func(e *entry) {
+			next := e.timer.at
+			if e.packed == nil {
+				next = txn.NextWake(&e.tx.State)
+			}
+			if next > at+after.Milliseconds() {
+				late = append(late, e.tx.State.Gid)
 			}
 		})
 		for _, gid := range late {

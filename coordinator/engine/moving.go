@@ -71,7 +71,7 @@ func (c *Core) Leaving(n int) (cl Claim, live []carried, err error) {
 		if e.tx.State.Phase.Finished() {
 			continue // its finish is in the chain already
 		}
-		value, err := e.tx.Encode()
+		value, err := e.whole().Encode()
 		if err != nil {
 			return cl, nil, fmt.Errorf("record of %q: %w", string(gid), err)
 		}

@@ -3,6 +3,7 @@ package engine
 import (
 	"errors"
 	"fmt"
+	"reflect"
 	"strings"
 	"testing"
 	"time"
@@ -164,8 +165,8 @@ func TestManyReloadedSagasAreNotDueAtOnce(t *testing.T) {
 	}
 	c := strictCore()
 	reload(c, now, sagas...)
-	if soon, inTheEnd := len(c.Due(now+1000)), len(c.Due(2*now)); soon < 1000 || soon > 1100 || inTheEnd != count {
-		t.Errorf("%d are due within a second, and %d within the time that they have waited", soon, inTheEnd)
+	if soon, inTheEnd := len(c.Due(now+1000)), len(c.Due(now+time.Hour.Milliseconds())); soon < 1000 || soon > 1100 || inTheEnd != count {
+		t.Errorf("%d are due within a second, and %d within their retry interval", soon, inTheEnd)
 	}
 }
 
@@ -301,5 +302,35 @@ func TestOnlyAnUpgradedDeploymentTakesImportsAndGlobalSubmits(t *testing.T) {
 		if _, _, err := asked.Answer(); err == nil || !strings.Contains(err.Error(), "an older format") {
 			t.Errorf("%T: %v", event, err)
 		}
+	}
+}
+
+func TestAPackedSagaIsReadListedAndHandedOverWhole(t *testing.T) {
+	t.Parallel()
+	c, saga := strictCore(), storedSaga(t, "g", txn.Global, 101)
+	c.packing.fromLive = 0
+	reload(c, 1, saga)
+	c.Expire(1)
+	calls, _ := keepAll(c)
+	e := c.slots[slot.Of("g")].txs["g"]
+	e.tx.State.Branches[0].One.Fails = StuckFails
+	c.Replied(2, CallResult{Call: calls[0], Outcome: txn.Unknown, Text: "refused the connection"})
+	before := e.reply()
+	c.Flush(1000)
+	keepAll(c)
+	stuck, _, summary := c.troubled(1000)
+	if e.packed == nil || stuck != 1 || summary.Oldest[0].Error != "refused the connection" {
+		t.Fatalf("packed: %v; %d are stuck: %+v", e.packed != nil, stuck, summary)
+	}
+	if after, _, _ := c.Ask(1000, Request{Gid: "g"}).Answer(); !reflect.DeepEqual(after, before) {
+		t.Errorf("it reads as\n%+v, and was\n%+v", after, before)
+	}
+	c.Still(slot.Of("g"))
+	_, live, err := c.Leaving(slot.Of("g"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if carried, err := record.Decode(live[0].value); err != nil || len(carried.State.Branches) != 2 || carried.KeptEpoch != 201 {
+		t.Errorf("it leaves as %+v, %v", carried, err)
 	}
 }

@@ -73,9 +73,12 @@ func (c *Core) isOpenLimitReached() bool {
 	return c.lim.OpenBytesMax > 0 && used >= c.lim.OpenBytesMax/slot.Count*slots
 }
 
+// manyOpen is the number of open transactions above which sagas and workflows save memory.
+const manyOpen = 10_000
+
 // attemptsMax shortens the timelines of sagas and workflows while many are open, because their retries would fill the memory.
 func (c *Core) attemptsMax(e *entry) int {
-	const manyOpen, fewAttempts = 10_000, 4
+	const fewAttempts = 4
 	if c.live > manyOpen && e.tx.State.Mode.IsStepwise() {
 		return fewAttempts
 	}

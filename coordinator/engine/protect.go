@@ -59,8 +59,13 @@ func (c *Core) protectRunning(at int64, e *entry) bool {
 	if isLacking := isRegional || c.isFromBeforeRestore(e); !isRunning || !isLacking || isUnderWay {
 		return false
 	}
+	if isRegional && c.isOpenLimitReached() {
+		return false
+	}
+	e.unpack()
+	s = e.tx.State
 	s.Opt.Durability = txn.Global
-	if isRegional && c.isOpenLimitReached() || requireRoom(&e.tx.State, &s) != nil {
+	if requireRoom(&e.tx.State, &s) != nil {
 		return false
 	}
 	e.tx.State = s

@@ -7,6 +7,7 @@ import (
 
 // enqueue puts e among what is saved next.
 func (c *Core) enqueue(e *entry) {
+	e.unpack()
 	e.hasWaitingWrite = false
 	if e.queued {
 		return

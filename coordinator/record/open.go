@@ -23,20 +23,24 @@ func (t *Tx) EncodeOpen(epoch uint64) ([]byte, error) {
 	return open.Encode()
 }
 
-// IsKept reports whether an encoded record has a KeptEpoch, without decoding it. It is false for malformed bytes.
-func IsKept(encoded []byte) bool {
+// KeptEpochOf returns the KeptEpoch of an encoded record, without decoding the rest. It is 0 for malformed bytes.
+func KeptEpochOf(encoded []byte) uint64 {
 	for len(encoded) > 0 {
 		field, _, n := protowire.ConsumeField(encoded)
 		if n < 0 {
-			return false
+			return 0
 		}
 		if field == keptEpochField {
-			return true
+			epoch, _ := protowire.ConsumeVarint(encoded[protowire.SizeTag(field):n])
+			return epoch
 		}
 		encoded = encoded[n:]
 	}
-	return false
+	return 0
 }
+
+// IsKept reports whether an encoded record has a KeptEpoch.
+func IsKept(encoded []byte) bool { return KeptEpochOf(encoded) != 0 }
 
 // stepStatus adds a step's status to a decision. Without it, a survivor would first compensate later steps that never started.
 func (e *encoder) stepStatus(b *txn.Branch) {

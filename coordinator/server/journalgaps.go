@@ -83,7 +83,7 @@ func (s *Server) keepMissing(ctx context.Context, events map[int]uint64) error {
 		return err
 	}
 	if err := s.runner.Ask(ctx, func(c *engine.Core, _ int64) {
-		c.Each(func(live engine.Reply) {
+		c.EachExceptWaiting(func(live engine.Reply) {
 			if n := slot.Of(string(live.State.Gid)); events[n] == live.Decision.Seq || events[n] == live.Finish.Seq {
 				delete(events, n)
 			}

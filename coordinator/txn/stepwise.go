@@ -46,10 +46,14 @@ func (sp *Spec) MayAbortAfterIrreversibleStep() bool {
 	return canGiveUp && slices.ContainsFunc(sp.Branches, func(b Branch) bool { return b.Try != "" && b.Cancel == "" })
 }
 
-// Staggered delays the calls of a reloaded saga or workflow, so that many of them are not due at once. The delay is shorter than
-// both its retry interval and the time since its last progress, so one that was in flight continues soon. Its deadline is unchanged.
+// Staggered delays the calls of a reloaded saga or workflow, so that many of them are not due at once. Its deadline is unchanged.
+//
+// The delay is below its retry interval, and grows with the square of the time since its last progress: up to ten seconds after
+// ten, and up to six minutes after one. One that was in flight therefore continues soon, and those that wait keep their usual pace.
 func Staggered(s State, at int64) State {
-	spread := min(s.retryInterval(), at-s.UpdatedAt)
+	const evenMillis, longestMillis = 10_000, 24 * 3600 * 1000
+	idle := min(max(at-s.UpdatedAt, 0), longestMillis)
+	spread := min(s.retryInterval(), idle*idle/evenMillis)
 	if spread <= 0 {
 		return s
 	}

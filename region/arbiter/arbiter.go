@@ -114,7 +114,7 @@ func New(cli *clientv3.Client, log *slog.Logger) *Arbiter {
 	}
 	a := &Arbiter{cli: cli, log: log, listings: newMergedOps(cli), removals: newMergedOps(cli)}
 	a.dec = newBatcher(a)
-	a.lookups.Fetch, a.lookups.Timeout = a.lookUpAll, attemptTimeout
+	a.lookups.Fetch, a.lookups.Timeout = a.lookUpAll, mergedTimeout
 	return a
 }
 

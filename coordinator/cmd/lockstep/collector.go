@@ -12,12 +12,9 @@ import (
 // The garbage collector trades memory for CPU time while the heap is small. The limit leaves room for the program's code within 1 GB.
 const (
 	maxGCPercent  = 300
-	minGCPercent  = 100
+	minGCPercent  = 25
 	gcTargetBytes = 300 << 20
-	// Near gcCeilingBytes, as with 100,000 waiting sagas, it collects more often to keep the process within 512 MB.
-	gcCeilingBytes = 360 << 20
-	tightGCPercent = 20
-	gcMemoryBytes  = 850 << 20
+	gcMemoryBytes = 850 << 20
 )
 
 // tuneCollector applies the coordinator's defaults for the runtime settings that the operator has not set.
@@ -52,11 +49,9 @@ func followLiveHeap(ctx context.Context) {
 	}, ctx)
 }
 
-// gcPercentFor lets the heap grow to gcTargetBytes, or double if that stays within gcCeilingBytes.
+// gcPercentFor lets the heap grow to gcTargetBytes. A large live heap, as with 100,000 waiting sagas, is therefore collected often.
 func gcPercentFor(liveBytes uint64) int {
-	percentUpTo := func(bytes uint64) int { return int(100*bytes/max(liveBytes, 1<<20)) - 100 }
-	usual := min(max(percentUpTo(gcTargetBytes), minGCPercent), maxGCPercent)
-	return min(usual, max(percentUpTo(gcCeilingBytes), tightGCPercent))
+	return int(min(max(100*gcTargetBytes/max(liveBytes, 1), 100+minGCPercent), 100+maxGCPercent)) - 100
 }
 
 // reconMemoryBytes keeps garbage from taking a recon command over 512 MB. The statement limits bound its live data.

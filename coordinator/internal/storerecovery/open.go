@@ -41,14 +41,15 @@ func (s *Service) Open(ctx context.Context, id string, generation int64) (out Op
 	var states []txn.State
 	if err := s.Runner.Ask(ctx, func(c *engine.Core, _ int64) {
 		held = slices.Clone(c.Ready())
-		c.Each(func(r engine.Reply) { states = append(states, r.State) })
+		c.Each(func(r engine.Reply) {
+			if r.State.Mode == txn.ModeWorkflow || slices.ContainsFunc(r.State.Branches, registered) {
+				states = append(states, r.State)
+			}
+		})
 	}); err != nil {
 		return out, err
 	}
 	for _, state := range states {
-		if state.Mode != txn.ModeWorkflow && !slices.ContainsFunc(state.Branches, registered) {
-			continue
-		}
 		raw, err := (&record.Tx{State: state}).Encode()
 		if err != nil {
 			return out, err

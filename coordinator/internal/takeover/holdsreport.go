@@ -74,7 +74,7 @@ func (s *Service) holdsHere(ctx context.Context, lost int) (*holdsAnswer, error)
 	var live []engine.Reply
 	if err := s.Runner.Ask(ctx, func(c *engine.Core, _ int64) {
 		out.Held = append(out.Held, c.Ready()...)
-		c.Each(func(r engine.Reply) {
+		c.EachExceptWaiting(func(r engine.Reply) {
 			if r.State.Mode == txn.ModeTCC {
 				live = append(live, r)
 			}

@@ -89,6 +89,10 @@ func Drive(k Known) ([][]byte, error) {
 		} else if done || seen[gid] {
 			continue
 		}
+		if keptEpoch := record.KeptEpochOf(k.Open[gid]); k.Complete && keptEpoch > k.RestoredEpoch {
+			out = append(out, k.Open[gid]) // settleOpen would not change it, and there may be many.
+			continue
+		}
 		tx, err := k.settleOpen(gid)
 		// A restore can bring back the record of a transaction that has ended. All of those had ended before the protection resumed.
 		if err == nil && (!k.Complete || tx.State.Epoch >= k.RestoredEpoch) {
