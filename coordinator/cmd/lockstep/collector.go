@@ -13,7 +13,7 @@ import (
 const (
 	maxGCPercent  = 300
 	minGCPercent  = 25
-	gcTargetBytes = 300 << 20
+	gcTargetBytes = 270 << 20
 	gcMemoryBytes = 850 << 20
 )
 

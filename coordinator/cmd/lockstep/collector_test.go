@@ -31,7 +31,7 @@ func TestTheOperatorsCollectorSettingsStay(t *testing.T) {
 }
 
 func TestALargerHeapGetsLessHeadroom(t *testing.T) {
-	for liveMiB, want := range map[uint64]int{0: 300, 50: 300, 100: 200, 150: 100, 200: 50, 700: 25} {
+	for liveMiB, want := range map[uint64]int{0: 300, 50: 300, 90: 200, 135: 100, 180: 50, 700: 25} {
 		if got := gcPercentFor(liveMiB << 20); got != want {
 			t.Errorf("%d MiB: GOGC is %d, want %d", liveMiB, got, want)
 		}
