@@ -75,6 +75,11 @@ func (s Moves) PlanMove(ctx context.Context, a Actor, req MoveRequest) (*MovePla
 	if err != nil {
 		return nil, err
 	}
+	if isAutomatic := req.trialBatch > 0; isAutomatic {
+		if req.Batch, err = s.fitBatch(ctx, slots, req.Batch); err != nil {
+			return nil, err
+		}
+	}
 	p := failover.Plan{ID: newOperationID(), Kind: req.Kind, From: req.From, To: req.To, Slots: slots, Batch: req.Batch, TrialBatch: req.trialBatch,
 		DeadlineMillis: req.DeadlineMillis, PauseMillis: req.PauseMillis, HoldMillis: req.HoldMillis, Who: s.nameOf(a)}
 	if !slices.Contains(req.Waive, "lag") {
