@@ -156,7 +156,7 @@ type entry struct {
 	// protectedAt is the version that must be durable before a saga or workflow from before the switch counts as protected.
 	protectedAt int
 	// openBytes is what it counts against Limits.OpenBytesMax.
-	openBytes int64
+	openBytes int32
 	// isInherited means that the record comes from a store or another coordinator, so it may not count every call that was sent.
 	isInherited bool
 	// isAwaited means that a client has asked for the decided transaction, so none of its work waits; see sharing.go.

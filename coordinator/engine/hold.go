@@ -52,13 +52,14 @@ func (c *Core) Hold(at int64, claim Claim, loaded []*record.Tx) {
 // reloaded takes up a transaction of a slot as it was written down.
 func (c *Core) reloaded(at int64, hs *heldSlot, tx *record.Tx) *entry {
 	e := &entry{tx: *tx, slot: hs, stored: true, isInherited: true}
-	e.tx.State = txn.Reloaded(txn.NotAhead(tx.State, at))
+	if state := txn.NotAhead(tx.State, at); state.Mode.IsStepwise() && c.open.isReloadingMany(at) {
+		e.tx.State = txn.Staggered(state, at)
+	} else {
+		e.tx.State = txn.Reloaded(state)
+	}
 	if !e.tx.State.Phase.Decided() {
 		// What is in the store was begun here or came under a seal: this epoch may decide it (G4).
 		e.tx.State.Epoch = hs.epoch
-	}
-	if e.tx.State.Mode.IsStepwise() && c.open.isReloadingMany(at) {
-		e.tx.State = txn.Staggered(e.tx.State, at)
 	}
 	given(&e.tx.State)
 	e.countOpenBytes()

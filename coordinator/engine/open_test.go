@@ -334,3 +334,18 @@ func TestAPackedSagaIsReadListedAndHandedOverWhole(t *testing.T) {
 		t.Errorf("it leaves as %+v, %v", carried, err)
 	}
 }
+
+type firstRegion struct{ Regions }
+
+func (firstRegion) Index() int { return 1 }
+
+func TestOnlyACompleteFailoverLetsAReturnedRegionDropItsSagas(t *testing.T) {
+	t.Parallel()
+	r, complete := &Runner{regions: firstRegion{}}, slot.Owner{Epoch: 202, Strict: true, Lost: 101, Risk: slot.Risk{Complete: true}}
+	incomplete, givenUp := slot.Owner{Epoch: 202, Strict: true, Lost: 101}, slot.Owner{Epoch: 202, Strict: true}
+	global, regional := storedSaga(t, "g", txn.Global, 101), storedSaga(t, "g", txn.Regional, 0)
+	got := []bool{r.isResumedByOwner(complete, global), r.isResumedByOwner(complete, regional), r.isResumedByOwner(incomplete, global), r.isResumedByOwner(givenUp, global)}
+	if want := []bool{true, false, false, false}; !reflect.DeepEqual(got, want) {
+		t.Errorf("dropped: %v, want %v", got, want)
+	}
+}

@@ -39,11 +39,11 @@ const openBytesMin = 1 << 10
 
 // countOpenBytes updates what the transaction counts against Limits.OpenBytesMax.
 func (e *entry) countOpenBytes() {
-	var size int64
+	var size int32
 	if e.tx.State.IsKeptStepwise() {
-		size = int64(max(record.ApproximateSize(&e.tx.State), openBytesMin))
+		size = int32(max(record.ApproximateSize(&e.tx.State), openBytesMin))
 	}
-	e.slot.openBytes += size - e.openBytes
+	e.slot.openBytes += int64(size - e.openBytes)
 	e.openBytes = size
 }
 

@@ -3,6 +3,7 @@ package engine
 import (
 	"context"
 
+	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
@@ -59,7 +60,7 @@ func (r *Runner) cutBeforeImport(ctx context.Context, m Move, lost *slot.Seal, c
 
 // cutLost demotes the accounts at the previous owner's epoch, so a late call cannot undo their adoption.
 func (r *Runner) cutLost(ctx context.Context, m Move, lost *slot.Seal) error {
-	_, rows, events, err := r.leftOf(ctx, m.Slot)
+	_, rows, events, err := r.leftOf(ctx, m.Slot, func(tx *record.Tx) bool { return tx.Decision.Seq == 0 })
 	if err != nil {
 		return err
 	}

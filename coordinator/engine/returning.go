@@ -143,7 +143,7 @@ func (r *Runner) handBackOnce(ctx context.Context, m Move, seal *slot.Seal) erro
 
 // returnRecords cuts the journal, and gives the owner every record of the store and every decision past the seal.
 func (r *Runner) returnRecords(ctx context.Context, m Move, seal *slot.Seal) error {
-	left, rows, events, err := r.leftOf(ctx, m.Slot)
+	left, rows, events, err := r.leftOf(ctx, m.Slot, func(tx *record.Tx) bool { return r.isResumedByOwner(m.Owner, tx) })
 	if err != nil {
 		return err
 	}
@@ -175,13 +175,24 @@ func (r *Runner) returnRecords(ctx context.Context, m Move, seal *slot.Seal) err
 	return diverged
 }
 
-// leftOf reads what the store has of a slot, with the rows and events of it that belong in the journal.
-func (r *Runner) leftOf(ctx context.Context, n int) (left map[txn.Gid]*record.Tx, rows []Row, events []record.Event, err error) {
+// isResumedByOwner reports whether a record is an undecided saga or workflow that the owner has taken from the arbiter.
+// The arbiter has stored all of its progress before this region did, so the owner needs nothing from it, and may run it for weeks.
+func (r *Runner) isResumedByOwner(o slot.Owner, tx *record.Tx) bool {
+	// The owner no longer shows the risk of a loss that was given up.
+	isCompleteLoss := o.Strict && !o.MayLackCommits() && o.LostBy(r.regions.Index()) != 0
+	return isCompleteLoss && tx.State.IsKeptStepwise() && !tx.State.InDoubt
+}
+
+// leftOf reads what the store has of a slot, with the rows and events of it that belong in the journal. It leaves out what skip selects.
+func (r *Runner) leftOf(ctx context.Context, n int, skip func(*record.Tx) bool) (left map[txn.Gid]*record.Tx, rows []Row, events []record.Event, err error) {
 	left = map[txn.Gid]*record.Tx{}
 	if err := r.store.Load(ctx, n, func(gid txn.Gid, value []byte) error {
 		tx, err := record.Decode(value)
 		if err != nil {
 			return fmt.Errorf("record of %q: %w", string(gid), err)
+		}
+		if skip(tx) {
+			return nil
 		}
 		left[gid] = tx
 		if tx.Decision.Seq != 0 {

@@ -46,12 +46,13 @@ func (sp *Spec) MayAbortAfterIrreversibleStep() bool {
 	return canGiveUp && slices.ContainsFunc(sp.Branches, func(b Branch) bool { return b.Try != "" && b.Cancel == "" })
 }
 
-// Staggered delays the calls of a reloaded saga or workflow, so that many of them are not due at once. Its deadline is unchanged.
+// Staggered is Reloaded for one of many sagas or workflows. It delays their calls, so that they are not due at once. No deadline changes.
 //
 // The delay is below its retry interval, and grows with the square of the time since its last progress: up to ten seconds after
 // ten, and up to six minutes after one. One that was in flight therefore continues soon, and those that wait keep their usual pace.
 func Staggered(s State, at int64) State {
 	const evenMillis, longestMillis = 10_000, 24 * 3600 * 1000
+	s = Reloaded(s)
 	idle := min(max(at-s.UpdatedAt, 0), longestMillis)
 	spread := min(s.retryInterval(), idle*idle/evenMillis)
 	if spread <= 0 {
@@ -59,7 +60,6 @@ func Staggered(s State, at int64) State {
 	}
 	due := at + int64(hash64(s.Gid, CheckBackBranch)%uint64(spread))
 	s.Query.NextAt = max(s.Query.NextAt, due)
-	s.Branches = slices.Clone(s.Branches)
 	for i := range s.Branches {
 		b := &s.Branches[i]
 		if s.Phase.Decided() {

@@ -266,9 +266,6 @@ func (p *Place) cutJournal(ctx context.Context, n int, seal slot.Seal, rows []en
 // Returned is engine.Regions's. Where the store has a transaction undecided that the journal has decided, the store is an older one,
 // restored from a backup, and the journal is believed: as undecided its owner would abort what a client was told is committed.
 func (p *Place) Returned(ctx context.Context, m engine.Move, tx *record.Tx) error {
-	if p.isResumedByOwner(m.Owner, tx) {
-		return p.worked(m, tx, nil)
-	}
 	cctx, cancel := context.WithTimeout(ctx, returnedTimeout)
 	defer cancel()
 	if !tx.State.Phase.Decided() {

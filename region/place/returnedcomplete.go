@@ -17,13 +17,6 @@ import (
 
 func lostNothing(o slot.Owner) bool { return o.Strict && !o.MayLackCommits() }
 
-// isResumedByOwner reports whether a returned record is an undecided saga or workflow that the owner has taken from the arbiter.
-// The arbiter has stored all of its progress before this region did, so the owner needs nothing from it, and may run it for weeks.
-func (p *Place) isResumedByOwner(o slot.Owner, tx *record.Tx) bool {
-	isCompleteLoss := lostNothing(o) && o.LostBy(p.index) != 0 // The owner no longer shows the risk of a loss that was given up.
-	return isCompleteLoss && tx.State.IsKeptStepwise() && !tx.State.InDoubt
-}
-
 // isStillRunning reports whether the owner runs an undecided transaction with all the branches of a returned one.
 func isStillRunning(here, returned *txn.State) bool {
 	isUndecided := !here.Phase.Decided() && !returned.Phase.Decided()

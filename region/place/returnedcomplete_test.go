@@ -64,7 +64,7 @@ func TestAnOwnerGetsNoRecordThatItMayHaveForgotten(t *testing.T) {
 }
 
 func TestAHandBackDoesNotAwaitAnUndecidedTransaction(t *testing.T) {
-	for mode, wantRequests := range map[txn.Mode]int{txn.ModeSaga: 0, txn.ModeWorkflow: 0, txn.ModeMsg: 1} {
+	for _, mode := range []txn.Mode{txn.ModeSaga, txn.ModeWorkflow, txn.ModeMsg} {
 		state, requests := txn.State{Gid: "g", Mode: mode, Phase: txn.PhasePrepared, Opt: txn.Options{Durability: txn.Global}}, 0
 		p := &Place{index: 1, diverged: map[txn.Gid]Diverged{}, cfg: Config{Self: "east", Log: slog.New(slog.DiscardHandler),
 			Topology: &topology.File{Regions: map[string]topology.Region{"west": {Grpc: []string{"unused"}}}},
@@ -77,12 +77,8 @@ func TestAHandBackDoesNotAwaitAnUndecidedTransaction(t *testing.T) {
 			Decided: func(context.Context, int, txn.Gid) (*record.Tx, error) { return nil, nil },
 		}}
 		owner := slot.Owner{Region: "west", Epoch: 202, Status: slot.Active, Strict: true, Lost: 101, Risk: slot.Risk{Complete: true}}
-		if err := p.Returned(t.Context(), engine.Move{Owner: owner}, &record.Tx{State: state}); err != nil || requests != wantRequests {
+		if err := p.Returned(t.Context(), engine.Move{Owner: owner}, &record.Tx{State: state}); err != nil || requests != 1 {
 			t.Errorf("%s: %d requests to the owner, %v", mode, requests, err)
-		}
-		owner.Lost, owner.Risk = 0, slot.Risk{}
-		if err := p.Returned(t.Context(), engine.Move{Owner: owner}, &record.Tx{State: state}); err != nil || requests != wantRequests+1 {
-			t.Errorf("%s after the loss was given up: %d requests to the owner, %v", mode, requests, err)
 		}
 	}
 }
