@@ -41,7 +41,7 @@ func StartEmbedded(ctx context.Context, dir string) (*Embedded, error) {
 	cfg.LogLevel, cfg.LogOutputs = "fatal", []string{"stderr"}
 	cfg.QuotaBackendBytes = EmbeddedQuotaBytes
 	cfg.BackendBatchInterval, cfg.BackendBatchLimit = time.Second, 50_000
-	cfg.SnapshotCatchUpEntries = 16 // No follower needs the log in memory, and the default of 5,000 batches can take hundreds of MB.
+	cfg.SnapshotCatchUpEntries = 16       // No follower needs the log in memory, and the default of 5,000 batches can take hundreds of MB.
 	cfg.TickMs, cfg.ElectionMs = 100, 500 // one member: nobody else's link is measured by it
 	cfg.UnsafeNoFsync = mutant.On(mutant.AckBeforeFsync)
 	e, err := startEtcd(ctx, cfg)
