@@ -171,7 +171,8 @@ func (a *Arbiter) Watch(ctx context.Context, table string, each func()) {
 	for ctx.Err() == nil {
 		each()
 		wctx, stop := context.WithCancel(clientv3.WithRequireLeader(ctx))
-		for resp := range a.cli.Watch(wctx, tablePrefix+table+"/", clientv3.WithPrefix()) {
+		// The notice of the watch's creation causes a call too, which covers the changes since the call above.
+		for resp := range a.cli.Watch(wctx, tablePrefix+table+"/", clientv3.WithPrefix(), clientv3.WithCreatedNotify()) {
 			if resp.Err() != nil {
 				break
 			}
