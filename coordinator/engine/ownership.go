@@ -488,7 +488,7 @@ func (r *Runner) sample(ctx context.Context) {
 			if r.regions != nil {
 				c.NoGlobal(r.regions.Arbiter())
 			}
-			g = Gauges{Live: c.Live(), Unsaved: c.Unsaved(), Slots: len(c.Held())}
+			g = Gauges{Live: c.Live(), Unsaved: c.Unsaved(), Slots: len(c.Ready())}
 			g.Stuck, g.InDoubt, stuck = c.troubled(at)
 		}) != nil {
 			return

@@ -1,13 +1,16 @@
 package schedules
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/chaos/internal/bench"
+	"github.com/lockstep-tx/lockstep/chaos/internal/metrictext"
 	"github.com/lockstep-tx/lockstep/chaos/internal/oracle"
 	"github.com/lockstep-tx/lockstep/chaos/proc"
+	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
 // This file takes the figures of a survive scenario for the benchmark.
@@ -20,7 +23,7 @@ type Measures struct {
 	// Limits has each route's p99 without a fault plus a second, and Idle the share of the machine's CPU that was idle then.
 	Limits map[string]time.Duration
 	Idle   float64
-	// Takeover is the time from a region's loss until the current regions served all slots. It requires Schedule.Rate.
+	// Takeover is the time from a region's loss until the current regions had loaded all slots. It requires Schedule.Rate.
 	Takeover time.Duration
 	// Rejoin is the time from a region's return until every region was current.
 	Rejoin time.Duration
@@ -62,7 +65,11 @@ func (u *unattended) measureBaseline(ctx context.Context) error {
 
 // measureFailover is measureResumption for a fault that has just begun or ended.
 func (u *unattended) measureFailover(ctx context.Context, since time.Time) error {
-	if _, err := u.awaitArbiter(ctx, takesAllSlots, proc.Survival.ServesAllSlots); err != nil {
+	roster, err := u.awaitArbiter(ctx, takesAllSlots, proc.Survival.ServesAllSlots)
+	if err != nil {
+		return err
+	}
+	if err := u.await(ctx, "the coordinators load all slots", func() error { return u.requireLoaded(ctx, roster) }); err != nil {
 		return err
 	}
 	u.outcome.Measures.Takeover = max(u.outcome.Measures.Takeover, time.Since(since))
@@ -70,6 +77,26 @@ func (u *unattended) measureFailover(ctx context.Context, since time.Time) error
 		return err
 	}
 	return u.measureResumption(ctx, since)
+}
+
+// requireLoaded fails until the current regions have loaded the transactions of all slots. The arbiter assigns a slot before that.
+func (u *unattended) requireLoaded(ctx context.Context, roster proc.Survival) error {
+	loaded := 0.0
+	for i, region := range u.d.All() {
+		if !roster.IsCurrent(region.Name) {
+			continue
+		}
+		_, text, err := u.roundTrip(ctx, u.adminURL(i, "/metrics"), nil, nil)
+		if err != nil {
+			return err
+		}
+		metrics, err := metrictext.Sums(bytes.NewReader(text))
+		if err != nil {
+			return fmt.Errorf("read the metrics of %s: %w", region.Name, err)
+		}
+		loaded += metrics["lockstep_slots_held"]
+	}
+	return need(loaded >= slot.Count, "%.0f slots are loaded", loaded)
 }
 
 // measureResumption waits until the load shows that service has resumed, or for longestResumption.
