@@ -120,7 +120,7 @@ type heldSlot struct {
 	held       []*entry
 	// settling holds the requests whose answers a reload will give.
 	settling []*pending
-	// withheld: the slot may have transactions whose abort is withheld.
+	// withheld: the slot may have transactions whose abort is withheld, or that await their resumption.
 	withheld bool
 	// rebuilt: the slot may have rebuilt transactions that are in doubt.
 	rebuilt bool
@@ -492,6 +492,10 @@ func (c *Core) step(at int64, e *entry, ev txn.Event, p *pending) {
 	t.end(&next, effects, err)
 	if err == nil && p != nil && mayGrow(ev) {
 		err = requireRoom(&e.tx.State, &next)
+		if smaller, isSmaller := withoutResult(ev); err != nil && isSmaller {
+			c.step(at, e, smaller, p)
+			return
+		}
 	}
 	if becomesKept := before != txn.PhaseNone && next.IsKeptStepwise() && !e.tx.State.IsKeptStepwise(); err == nil && becomesKept {
 		err = c.admitGlobal(next.Mode) // Its submit has asked for global durability.

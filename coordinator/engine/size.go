@@ -15,7 +15,27 @@ const (
 	regionalClosedMax = 1536<<10 - 64<<10
 	// decisionReserve is room for what a decision adds: its reason, its labels and the steps' statuses. An abort is never refused.
 	decisionReserve = 16 << 10
+	// closingReserve is room for a workflow's closing rows; see txn.WorkflowStep.IsClosing.
+	closingReserve = txn.RegisteredMax * 128
 )
+
+// resultTooLarge replaces a workflow's result that does not fit. It is not base64, so DTM's SDK fails to decode it and never returns it as a result.
+const resultTooLarge = "!the result was too large to store"
+
+// withoutResult returns a smaller end of a workflow, if there is one. The workflow's work is done by then, so a refusal would
+// leave it open for ever. Its first caller has the result already.
+func withoutResult(ev txn.Event) (_ txn.Event, isSmaller bool) {
+	end, isEnd := ev.(txn.EndWorkflow)
+	if !isEnd {
+		return ev, false
+	}
+	size := len(end.Result) + len(end.Reason)
+	if len(end.Result) > len(resultTooLarge) {
+		end.Result = resultTooLarge
+	}
+	end.Reason = txn.Clip(end.Reason)
+	return end, len(end.Result)+len(end.Reason) < size
+}
 
 // mayGrow reports whether an event adds a client's data to a record.
 func mayGrow(ev txn.Event) bool {
@@ -34,6 +54,10 @@ func requireRoom(before, after *txn.State) error {
 	}
 	if !after.Phase.Decided() {
 		limit -= decisionReserve
+	}
+	isClosing := len(after.Steps) > 0 && after.Steps[len(after.Steps)-1].IsClosing()
+	if after.Mode == txn.ModeWorkflow && !after.Phase.Decided() && !isClosing {
+		limit -= closingReserve
 	}
 	approximate := record.ApproximateSize(after)
 	if approximate < limit/2 {

@@ -20,10 +20,11 @@ func ApproximateSize(s *txn.State) int {
 	return size
 }
 
-// ClosedSize returns the size of a state's closed part as it would be stored now.
+// ClosedSize returns the size of a state's closed part as it would be stored now. A global one counts uncompressed, because
+// compression can be turned off before the arbiter gets it.
 func ClosedSize(s *txn.State) (int, error) {
 	closed, err := encodeClosed(s)
-	if s.Phase.Decided() {
+	if s.Phase.Decided() && s.Opt.Durability != txn.Global {
 		closed, err = compress(closed, err)
 	}
 	return len(closed), err

@@ -63,11 +63,8 @@ func TestAWorkflowIsRefusedWhatItCouldNotStore(t *testing.T) {
 		east.wantDTM(200, "SUCCESS", "registerBranch", fmt.Sprintf(`{"gid":%q,"trans_type":"workflow","branch_id":%q,"op":"action","status":"succeed","data":%q}`, gid, id, noise(300<<10)))
 	}
 	east.wantDTM(429, "--arbiter-budget-mib", "prepareWorkflow", strings.Replace(prepare, gid, "{"+gid+"}second", 1))
-	end := func(size int) string {
-		return fmt.Sprintf(`{"gid":%q,"trans_type":"workflow","req_extra":{"status":"succeed","result":%q}}`, gid, noise(size))
-	}
-	east.wantDTM(400, fmt.Sprint("the limit is ", arbiter.ClosedBytesMax), "submit", end(900<<10))
-	east.wantDTM(200, "SUCCESS", "submit", end(400<<10))
+	east.wantDTM(200, "SUCCESS", "submit", fmt.Sprintf(`{"gid":%q,"trans_type":"workflow","req_extra":{"status":"succeed","result":%q}}`, gid, noise(900<<10)))
+	east.wantDTM(200, "the result was too large to store", "prepareWorkflow", prepare)
 }
 
 func TestATransactionThatOnlyTheArbiterHasIsNotReportedAsAbsent(t *testing.T) {

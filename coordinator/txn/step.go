@@ -264,7 +264,8 @@ func (w *work) registerStep(e RegisterStep) error {
 			return w.s.refuse(CodeDuplicateStep, "step %q %s is registered already", string(st.Branch), st.Op)
 		}
 	}
-	if err := w.hasRoom(len(e.Step.Branch) + len(e.Step.Data)); err != nil {
+	isInReserve := e.Step.IsClosing() && len(w.s.Steps) < 2*RegisteredMax
+	if err := w.hasRoom(len(e.Step.Branch) + len(e.Step.Data)); err != nil && !isInReserve {
 		return err
 	}
 	w.s.Steps = append(slices.Clone(w.s.Steps), e.Step)
