@@ -145,4 +145,5 @@ func (c *Core) Replied(at int64, r CallResult) {
 		fails = e.tx.State.MaxFails()
 	}
 	c.out.Results = append(c.out.Results, CalledResult{Result: r, Fails: fails})
+	c.packIfWaiting(at, e)
 }

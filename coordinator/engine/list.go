@@ -105,9 +105,6 @@ func (r *Runner) ListLive(ctx context.Context, f Filter, after LiveCursor, limit
 		}
 		c.eachEntry(func(e *entry) {
 			s := &e.tx.State
-			if f.Search.Account != "" || f.Search.Text != "" { // Only these read a packed entry's branches.
-				s = &e.whole().State
-			}
 			if !f.Matches(s) || (after.Gid != "" && !liveLess(&pos, s)) {
 				return
 			}
@@ -120,7 +117,10 @@ func (r *Runner) ListLive(ctx context.Context, f Filter, after LiveCursor, limit
 			out = append(out, e.reply())
 		}
 	})
-	return newest(out, limit), err
+	if err != nil { // The function above may still run.
+		return nil, err
+	}
+	return newest(out, limit), nil
 }
 
 func newest(list []Reply, limit int) []Reply {
@@ -209,8 +209,9 @@ func replyOf(tx *record.Tx) Reply {
 func (r *Runner) LocalSlots() func(n int) bool { return r.holds }
 
 // MakeDue makes due now what waits here longer than after, at most limit transactions; more says that some are left.
-func (r *Runner) MakeDue(ctx context.Context, after time.Duration, limit int) (done int, more bool, err error) {
-	err = r.Ask(ctx, func(c *Core, at int64) {
+func (r *Runner) MakeDue(ctx context.Context, after time.Duration, limit int) (int, bool, error) {
+	done, more := 0, false
+	err := r.Ask(ctx, func(c *Core, at int64) {
 		var late []txn.Gid
 		c.eachEntry(func(e *entry) {
 			next := e.timer.at
@@ -230,7 +231,10 @@ func (r *Runner) MakeDue(ctx context.Context, after time.Duration, limit int) (d
 			done++
 		}
 	})
-	return done, more, err
+	if err != nil { // The function above may still run.
+		return 0, false, err
+	}
+	return done, more, nil
 }
 
 // AdvanceClock moves a clock that can be moved and waits until all that became due was attempted once; it gives the

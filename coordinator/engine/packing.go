@@ -48,15 +48,16 @@ func (c *Core) packIfWaiting(at int64, e *entry) {
 	for i := range s.Branches {
 		e.packed.nextAt[i] = s.Branches[i].One.NextAt
 	}
-	s.Branches, s.Steps, e.tx.Timeline = mostFailingStep(s), nil, record.Timeline{}
+	s.Branches, s.Steps, e.tx.Timeline = summaryOfSteps(s), nil, record.Timeline{}
 }
 
-// mostFailingStep returns what a packed entry keeps of its branches, so that it is still counted and listed as stuck.
-func mostFailingStep(s *txn.State) (kept []txn.Branch) {
+// summaryOfSteps returns what a packed entry keeps of its branches, so that it is still found by its accounts, and listed as stuck.
+func summaryOfSteps(s *txn.State) (kept []txn.Branch) {
 	for i := range s.Branches {
 		b := &s.Branches[i]
-		if b.One.Status == txn.OpPending && b.One.Fails > 0 && (kept == nil || b.One.Fails > kept[0].One.Fails) {
-			kept = []txn.Branch{{ID: b.ID, One: b.One}}
+		mayBeStuck := b.One.Status == txn.OpPending && (b.One.Fails > 0 || s.Stopped)
+		if mayBeStuck || b.Account != "" {
+			kept = append(kept, txn.Branch{ID: b.ID, Account: b.Account, One: b.One})
 		}
 	}
 	return kept
