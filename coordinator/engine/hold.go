@@ -52,11 +52,7 @@ func (c *Core) Hold(at int64, claim Claim, loaded []*record.Tx) {
 // reloaded takes up a transaction of a slot as it was written down.
 func (c *Core) reloaded(at int64, hs *heldSlot, tx *record.Tx) *entry {
 	e := &entry{tx: *tx, slot: hs, stored: true, isInherited: true}
-	if state := txn.NotAhead(tx.State, at); state.Mode.IsStepwise() && c.open.isReloadingMany(at) {
-		e.tx.State = txn.Staggered(state, at)
-	} else {
-		e.tx.State = txn.Reloaded(state)
-	}
+	e.tx.State = c.restarted(at, txn.NotAhead(tx.State, at))
 	if !e.tx.State.Phase.Decided() {
 		// What is in the store was begun here or came under a seal: this epoch may decide it (G4).
 		e.tx.State.Epoch = hs.epoch
@@ -64,7 +60,7 @@ func (c *Core) reloaded(at int64, hs *heldSlot, tx *record.Tx) *entry {
 	given(&e.tx.State)
 	e.countOpenBytes()
 	hs.txs[e.tx.State.Gid] = e
-	hs.withheld = hs.withheld || e.tx.State.AbortWithheld()
+	hs.withheld = hs.withheld || e.tx.State.AbortWithheld() || e.awaitsResume()
 	hs.rebuilt = hs.rebuilt || e.tx.State.IsRebuiltInDoubt()
 	c.live++
 	switch {

@@ -349,3 +349,76 @@ func TestOnlyACompleteFailoverLetsAReturnedRegionDropItsSagas(t *testing.T) {
 		t.Errorf("dropped: %v, want %v", got, want)
 	}
 }
+
+// dueCalls returns the calls that are due, including those that need no write first.
+func dueCalls(c *Core, at int64) []*Call {
+	c.endDoubts(at)
+	c.Expire(at)
+	atOnce := c.Drain().Calls
+	afterWrites, _ := keepAll(c)
+	return append(atOnce, afterWrites...)
+}
+
+// recoveringCore has a slot whose failed region has yet to hand it back, until the returned function is called.
+func recoveringCore() (_ *Core, endRecovery func(at int64) []*Call) {
+	c, isRecovering := strictCore(), true
+	c.recovering = func(int) bool { return isRecovering }
+	return c, func(at int64) []*Call {
+		isRecovering = false
+		return dueCalls(c, at)
+	}
+}
+
+func TestASagaInDoubtResumesAfterTheRecoveryUnlessItIsFromBeforeARestore(t *testing.T) {
+	t.Parallel()
+	for keptEpoch, wantCalls := range map[uint64]int{101: 1, 0: 0} {
+		c, endRecovery := recoveringCore()
+		saga := storedSaga(t, "g", txn.Global, keptEpoch)
+		saga.State.InDoubt = true
+		reload(c, 5, saga)
+		if calls := dueCalls(c, 5); len(calls) > 0 {
+			t.Fatalf("it sent %s during the recovery", calls[0].URL)
+		}
+		if calls := endRecovery(6); len(calls) != wantCalls {
+			t.Errorf("kept in epoch %d, it made %d calls, want %d", keptEpoch, len(calls), wantCalls)
+		}
+	}
+}
+
+func TestAReturnedSagaIsNotRefundedAfterARestoreOfTheArbiter(t *testing.T) {
+	t.Parallel()
+	outdated := storedSaga(t, "g", txn.Global, 0)
+	outdated.State.InDoubt = true
+	for name, restored := range map[string][]*record.Tx{"the backup has it": {outdated}, "the backup lacks it": nil} {
+		c, endRecovery := recoveringCore()
+		reload(c, 5, restored...)
+		shipping := storedSaga(t, "g", txn.Global, 101)
+		shipping.State.Branches[0].One.Status, shipping.State.Opt.Timeout = txn.OpDone, time.Millisecond
+		asked := c.Ask(5, Request{Gid: "g", Event: Returned{Tx: *shipping}, Want: WantAccepted})
+		calls, _ := keepAll(c)
+		calls = append(calls, dueCalls(c, 5)...)
+		if reply, isAnswered, err := asked.Answer(); !isAnswered || err != nil || !reply.State.InDoubt || len(calls) > 0 {
+			t.Fatalf("%s: answered %v, %s, %v, with %d calls", name, isAnswered, reply.State.Phase, err, len(calls))
+		}
+		if calls := endRecovery(6); len(calls) != 1 || calls[0].URL != "http://ship" {
+			t.Errorf("%s: it sent %+v, want its last step", name, calls)
+		}
+	}
+}
+
+func TestASearchFindsAPackedSagaByItsAccount(t *testing.T) {
+	t.Parallel()
+	c, saga := strictCore(), storedSaga(t, "g", txn.Global, 101)
+	c.packing.fromLive = 0
+	saga.State.Branches[1].Account = "alice"
+	reload(c, 1, saga)
+	c.Expire(1)
+	calls, _ := keepAll(c)
+	c.Replied(2, CallResult{Call: calls[0], Outcome: txn.Ongoing})
+	c.Flush(1000)
+	keepAll(c)
+	e := c.slots[slot.Of("g")].txs["g"]
+	if search := (txn.Search{Account: "alice"}); e.packed == nil || !search.Matches(&e.tx.State) {
+		t.Errorf("packed: %v; it has kept %+v", e.packed != nil, e.tx.State.Branches)
+	}
+}

@@ -21,6 +21,14 @@ func (o *openRecords) isReloadingMany(at int64) bool {
 	return o.reloads > promptReloads
 }
 
+// restarted returns a state whose calls are due again, at once unless many sagas and workflows restart together.
+func (c *Core) restarted(at int64, s txn.State) txn.State {
+	if s.Mode.IsStepwise() && c.open.isReloadingMany(at) {
+		return txn.Staggered(s, at)
+	}
+	return txn.Reloaded(s)
+}
+
 // confirmationRoom returns how many more reloaded sagas and workflows may be sent to the arbiter now. Each write in flight keeps a
 // goroutine and its encoded record until the arbiter answers.
 func (c *Core) confirmationRoom() int {

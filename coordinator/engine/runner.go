@@ -264,7 +264,7 @@ func (r *Runner) Run(ctx context.Context) error {
 	if r.regions != nil {
 		g.Go(func() error { r.adoptions(gctx); return nil })
 		g.Go(func() error { r.followHomes(gctx); return nil })
-		g.Go(func() error { r.releaseAborts(gctx); return nil })
+		g.Go(func() error { r.endDoubts(gctx); return nil })
 	}
 	g.Go(func() error { r.sample(gctx); return nil })
 	g.Go(func() error {

@@ -66,8 +66,9 @@ func (c *Core) withhold(e *entry) {
 	e.waiting = nil
 }
 
-// releaseAborts aborts the withheld transactions of recovered slots. A decision of the failed region would have ended them by now.
-func (c *Core) releaseAborts(at int64) {
+// endDoubts aborts the withheld transactions of recovered slots, and resumes their sagas and workflows.
+// A decision of the failed region would have ended them by now.
+func (c *Core) endDoubts(at int64) {
 	for n, hs := range c.slots {
 		if hs == nil || !hs.withheld || !hs.ready || hs.still || c.isRecovering(n) {
 			continue
@@ -76,16 +77,18 @@ func (c *Core) releaseAborts(at int64) {
 		for _, e := range hs.txs {
 			if e.tx.State.AbortWithheld() && !e.tx.State.IsProven() {
 				c.step(at, e, txn.Resolve{At: at, Epoch: hs.epoch, Reason: e.tx.State.Reason}, nil)
+			} else if e.awaitsResume() {
+				c.resume(at, e)
 			}
 		}
 	}
 }
 
-// releaseAborts follows the recovery of slots until ctx ends. The ticker covers slots that are loaded after their recovery.
-func (r *Runner) releaseAborts(ctx context.Context) {
+// endDoubts follows the recovery of slots until ctx ends. The ticker covers slots that are loaded after their recovery.
+func (r *Runner) endDoubts(ctx context.Context) {
 	for {
 		changed := r.regions.Changed()
-		r.inbox.put(do((*Core).releaseAborts))
+		r.inbox.put(do((*Core).endDoubts))
 		select {
 		case <-changed:
 		case <-time.After(clock.UntilTick(time.Second)):
