@@ -93,6 +93,15 @@ func (r *Runner) importSlot(ctx context.Context, in *imported) error {
 	if in.came.Own.Seq != 0 || in.came.Cut || in.owner.Forced() {
 		cl.Head = in.came.Own
 	}
+	var stored []txn.Gid
+	loading, cancel := context.WithTimeout(ctx, arrivalsTimeout)
+	defer cancel()
+	if err := r.store.Load(loading, cl.Slot, func(gid txn.Gid, _ []byte) error {
+		stored = append(stored, gid)
+		return nil
+	}); err != nil {
+		return err
+	}
 	w := importing{r: r, cl: *cl}
 	keep := map[txn.Gid]bool{}
 	for _, value := range in.came.Live {
@@ -111,18 +120,7 @@ func (r *Runner) importSlot(ctx context.Context, in *imported) error {
 		in.txs = append(in.txs, tx)
 		w.b.Puts = append(w.b.Puts, Put{Slot: cl.Slot, Gid: gid, Value: value})
 	}
-	var gone []txn.Gid
-	loading, cancel := context.WithTimeout(ctx, arrivalsTimeout)
-	defer cancel()
-	if err := r.store.Load(loading, cl.Slot, func(gid txn.Gid, _ []byte) error {
-		if !keep[gid] {
-			gone = append(gone, gid)
-		}
-		return nil
-	}); err != nil {
-		return err
-	}
-	for _, gid := range gone {
+	for _, gid := range slices.DeleteFunc(stored, func(gid txn.Gid) bool { return keep[gid] }) {
 		if err := w.room(ctx, 0); err != nil {
 			return err
 		}
