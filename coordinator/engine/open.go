@@ -32,7 +32,7 @@ func (c *Core) mustKeepOpen(e *entry) bool {
 	case s.Phase.Decided(), s.Opt.Durability != txn.Global, e.keptOpen == e.openVersion():
 		return false
 	case s.Mode.IsStepwise():
-		return true
+		return !s.InDoubt // The arbiter's record counts as current, and one in doubt may not be.
 	case !c.isStrict(e.slot.n):
 		return false
 	}

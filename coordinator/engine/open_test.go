@@ -400,7 +400,12 @@ func TestAReturnedSagaIsNotRefundedAfterARestoreOfTheArbiter(t *testing.T) {
 		if reply, isAnswered, err := asked.Answer(); !isAnswered || err != nil || !reply.State.InDoubt || len(calls) > 0 {
 			t.Fatalf("%s: answered %v, %s, %v, with %d calls", name, isAnswered, reply.State.Phase, err, len(calls))
 		}
-		if calls := endRecovery(6); len(calls) != 1 || calls[0].URL != "http://ship" {
+		c.slots[slot.Of("g")].withheld = true // Another transaction makes the end of the recovery examine the slot.
+		if calls := endRecovery(6); len(calls) > 0 {
+			t.Fatalf("%s: it sent %s without an operator", name, calls[0].URL)
+		}
+		c.Ask(7, Request{Gid: "g", Event: txn.Resolve{Commit: true, ByOperator: true, Reason: "checked"}, Want: WantAccepted})
+		if calls, writes := keepAll(c); writes != 1 || len(calls) != 1 || calls[0].URL != "http://ship" {
 			t.Errorf("%s: it sent %+v, want its last step", name, calls)
 		}
 	}

@@ -5,8 +5,8 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
 )
 
-// This file ends the doubt about a global saga or workflow after an incomplete failover. It never aborts one, because an
-// irreversible step may have run.
+// This file ends the doubt about a global saga or workflow after an incomplete failover. The doubt itself is no reason
+// to abort one, because an irreversible step may have run.
 
 // awaitsResume reports whether a saga or workflow in doubt continues when its slot's recovery ends.
 //
@@ -17,27 +17,26 @@ func (e *entry) awaitsResume() bool {
 	return s.InDoubt && !s.AbortWithheld() && s.IsKeptStepwise() && e.tx.KeptEpoch != 0
 }
 
-// resume continues a transaction as after a restart. It needs no Save, because the next holder would resume it too.
+// resume continues a transaction as after a restart. The next holder would resume it too, so only a stop needs a Save; see entry.isUnconfirmed.
 func (c *Core) resume(at int64, e *entry) {
 	e.tx.State.InDoubt = false
 	e.tx.State = c.restarted(at, e.tx.State)
 	given(&e.tx.State)
+	if e.isUnconfirmed() && e.tx.State.Stopped {
+		c.perform(at, e, []txn.Effect{txn.Save{}})
+	}
 	c.timers.set(e, txn.NextWake(&e.tx.State))
 	c.packIfWaiting(at, e)
 }
 
-// mustKeepReturned reports whether a returned record is an undecided global saga or workflow that the owner may have lost.
-func (c *Core) mustKeepReturned(e *entry, theirs *record.Tx) bool {
-	return theirs.State.IsKeptStepwise() && (e.tx.State.InDoubt || c.isRecovering(e.slot.n))
-}
-
 // keepReturned takes a failed region's undecided record in place of one that the arbiter's restore has lost or outdated.
-// Another failed region may have gone further, so it stays in doubt until the recovery ends.
+// Another region may have gone further, or ended it, and nothing here can show that. It therefore stays in doubt for an operator.
 func (c *Core) keepReturned(at int64, e *entry, theirs *record.Tx) {
-	gid := e.tx.State.Gid
-	e.tx.State = txn.MaybeOutdated(txn.Reloaded(theirs.State))
-	e.tx.State.Gid, e.tx.State.Epoch, e.tx.State.InDoubt = gid, e.slot.epoch, true
-	e.isInherited, e.slot.withheld = true, true
+	if isAtLeastAsFar := len(theirs.State.Steps) >= len(e.tx.State.Steps); isAtLeastAsFar {
+		e.tx.State = txn.Reloaded(theirs.State)
+	}
+	e.tx.State.Epoch, e.tx.State.InDoubt, e.tx.KeptEpoch = e.slot.epoch, true, 0
+	e.isInherited = true
 	given(&e.tx.State)
 	c.perform(at, e, []txn.Effect{txn.Save{}, txn.Answer{Milestone: txn.Accepted}})
 }

@@ -39,7 +39,7 @@ func (c *Core) returned(at int64, e *entry, p *pending, theirs *record.Tx) {
 		c.learnt(at, e, theirs)
 		return
 	}
-	if s.Phase == txn.PhaseNone && (uncommitted(&theirs.State) || c.mustKeepReturned(e, theirs)) {
+	if s.Phase == txn.PhaseNone && (uncommitted(&theirs.State) || theirs.State.IsKeptStepwise()) {
 		// Its tries may stand where nobody tells of them, and only the record knows where: it is aborted by that. Also where it had
 		// ended: begun anew under the same gid, it would meet the cancels of then.
 		e.waiting = append(e.waiting, p)
@@ -86,7 +86,7 @@ func (c *Core) learnt(at int64, e *entry, theirs *record.Tx) {
 		c.overrule(at, e, theirs.Closed)
 		return
 	}
-	if c.mustKeepReturned(e, theirs) {
+	if theirs.State.IsKeptStepwise() {
 		c.keepReturned(at, e, theirs)
 		return
 	}

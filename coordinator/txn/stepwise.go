@@ -18,28 +18,21 @@ func (s *State) IsGlobalStepwise() bool { return s.Mode.IsStepwise() && s.Opt.Du
 func (s *State) IsKeptStepwise() bool { return s.IsGlobalStepwise() && !s.Phase.Decided() }
 
 // resume is an operator's commit of a global saga or workflow in doubt. Deciding at once would report steps that never ran as done,
-// so its remaining steps run.
+// so its remaining steps run, without a timeout or retry limit. The record may be stale, so a later refusal compensates every step.
 func (w *work) resume() {
-	w.s = MaybeOutdated(w.s)
 	w.s.InDoubt, w.s.Stopped = false, false
+	w.s.Opt.Timeout, w.s.Opt.RetryLimit = 0, 0
 	if w.s.Mode == ModeSaga {
 		w.s.Phase = PhaseRunning
+	}
+	w.own()
+	for i := range w.s.Branches {
+		one := &w.s.Branches[i].One
+		one.Attempts = max(one.Attempts, 1)
 	}
 	w.touch()
 	w.emit(Save{}, Answer{Accepted})
 	w.advance()
-}
-
-// MaybeOutdated makes a saga or workflow safe to continue from a record that may lack its latest progress. Any step may have run,
-// so a refusal compensates them all. Its timeout and retry limit are removed, because they could abort it after an irreversible step.
-func MaybeOutdated(s State) State {
-	s.Opt.Timeout, s.Opt.RetryLimit = 0, 0
-	s.Branches = slices.Clone(s.Branches)
-	for i := range s.Branches {
-		one := &s.Branches[i].One
-		one.Attempts = max(one.Attempts, 1)
-	}
-	return s
 }
 
 // IsClosing reports whether the row only says that a commit or rollback function has run, as those of DTM's SDK do.

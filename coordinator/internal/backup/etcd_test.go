@@ -8,7 +8,9 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc/metadata"
 
+	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/coordinator/store/etcdstore"
+	"github.com/lockstep-tx/lockstep/coordinator/txn"
 )
 
 func must(t *testing.T, err error) {
@@ -43,5 +45,29 @@ func TestSnapshotOfASharedClusterWithPasswords(t *testing.T) {
 	must(t, os.Truncate(l.path(snapshotName), 4096))
 	if err := checkSnapshot(l.path(snapshotName)); !errors.Is(err, ErrDamaged) {
 		t.Errorf("a truncated snapshot: %v", err)
+	}
+}
+
+func TestARestoredSagaDoesNotCountAsCurrent(t *testing.T) {
+	ctx, key := t.Context(), etcdstore.Prefix+"tx/0000/g"
+	member, err := etcdstore.StartEmbedded(ctx, t.TempDir())
+	must(t, err)
+	defer func() { must(t, member.Close()) }()
+	spec := txn.Spec{Mode: txn.ModeSaga, Opt: txn.Options{Durability: txn.Global}, Branches: []txn.Branch{{ID: "01", Try: "http://ship"}}}
+	saga, _, err := txn.Step(txn.State{Gid: "g"}, txn.Submit{At: 1, Epoch: 101, Spec: spec})
+	must(t, err)
+	current, err := (&record.Tx{State: saga}).EncodeOpen(101)
+	must(t, err)
+	_, err = member.Client().Put(ctx, key, string(current))
+	must(t, err)
+
+	_, err = markInDoubt(ctx, member.Client())
+	must(t, err)
+	stored, err := member.Client().Get(ctx, key)
+	must(t, err)
+	restored, err := record.Decode(stored.Kvs[0].Value)
+	must(t, err)
+	if !restored.State.InDoubt || restored.KeptEpoch != 0 {
+		t.Errorf("in doubt: %v; kept in epoch %d", restored.State.InDoubt, restored.KeptEpoch)
 	}
 }

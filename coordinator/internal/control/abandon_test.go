@@ -65,3 +65,24 @@ func TestAWithheldAbortWhoseGidHasAPostingIsAnOpenCase(t *testing.T) {
 		t.Errorf("got %q", got)
 	}
 }
+
+func TestASagaInDoubtStopsARecoveryOnlyAfterThePolicyHasEnded(t *testing.T) {
+	t.Parallel()
+	west := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		saga := admin.Transaction{Gid: "g", Mode: "saga", Status: "in-doubt", Phase: "running"}
+		if err := json.NewEncoder(w).Encode(admin.List{Transactions: []admin.Transaction{saga}}); err != nil {
+			t.Error(err)
+		}
+	}))
+	t.Cleanup(west.Close)
+	file := &topology.File{Regions: map[string]topology.Region{"west": {Admin: []string{west.URL}}}}
+	service := &Service{File: file, Regions: adminclient.New(file, nil, "", 0), Timeout: time.Minute}
+	r := &RecoveryRun{s: service.Recovery(), req: RecoverRequest{WaitMillis: 1}, givenUp: []arbiter.Change{{}}, progress: func(string) {}}
+	if err := r.checkDoubts(t.Context()); err != nil {
+		t.Errorf("while the policy is kept: %v", err)
+	}
+	r.givenUp = nil
+	if err := r.checkDoubts(t.Context()); err == nil || !strings.Contains(err.Error(), "in doubt in west") {
+		t.Errorf("after its end: %v", err)
+	}
+}

@@ -217,7 +217,7 @@ func (r *RecoveryRun) awaitRecovered(ctx context.Context) error {
 	})
 }
 
-// checkDoubts passes a withheld abort while the policy is kept, because the end of the policy releases it.
+// checkDoubts passes what the end of the at-risk policy may settle, while that policy is kept. The check is repeated afterwards.
 func (r *RecoveryRun) checkDoubts(ctx context.Context) error {
 	return r.retry(ctx, min(r.wait(), decisionWait), func() error {
 		for _, region := range r.s.File.Names() {
@@ -225,12 +225,17 @@ func (r *RecoveryRun) checkDoubts(ctx context.Context) error {
 			if err != nil {
 				return fmt.Errorf("list the transactions in doubt in %s: %w", region, err)
 			}
-			if slices.ContainsFunc(doubts, func(tx admin.Transaction) bool { return !r.keepsPolicy() || !abortWithheld(tx) }) {
+			if slices.ContainsFunc(doubts, func(tx admin.Transaction) bool { return !r.keepsPolicy() || !mayEndWithPolicy(tx) }) {
 				return fail(Conflict, Action{Kind: ListInDoubt, Region: region}, "transactions are in doubt in %s; resolve them from your clients' records (docs/runbooks/in-doubt.md), and repeat the recovery", region)
 			}
 		}
 		return nil
 	})
+}
+
+// mayEndWithPolicy includes sagas and workflows, because global ones then resume. They have no steps at replicated accounts.
+func mayEndWithPolicy(tx admin.Transaction) bool {
+	return abortWithheld(tx) || tx.Mode == txn.ModeSaga.String() || tx.Mode == txn.ModeWorkflow.String()
 }
 
 // abortWithheld reports whether the end of the at-risk policy would abort a transaction; see txn.State.AbortWithheld.
