@@ -141,13 +141,20 @@ func (w *Workload) advance(ctx context.Context, t *transaction, coordinator stri
 	if err := w.send(ctx, t, coordinator); err != nil {
 		return err
 	}
-	if t.is(func(t *transaction) bool { return t.kind == &longSaga && t.isWaiting() }) {
-		if _, err := w.call(ctx, coordinator+"resetNextCronTime", map[string]string{"gid": t.gid}); err != nil {
+	if t.kind != &longSaga {
+		return w.query(ctx, t, coordinator)
+	}
+	// One that no longer waits at its participant may still need a wake-up, because a failover spreads calls over their retry interval.
+	if !t.is((*transaction).isWaiting) {
+		if err := w.query(ctx, t, coordinator); !errors.Is(err, errUnfinished) {
 			return err
 		}
-		if err := bench.Sleep(ctx, pause); err != nil {
-			return err
-		}
+	}
+	if _, err := w.call(ctx, coordinator+"resetNextCronTime", map[string]string{"gid": t.gid}); err != nil {
+		return err
+	}
+	if err := bench.Sleep(ctx, pause); err != nil {
+		return err
 	}
 	return w.query(ctx, t, coordinator)
 }
