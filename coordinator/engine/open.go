@@ -107,7 +107,7 @@ func (c *Core) lacks(n int, gid txn.Gid) bool {
 
 // openRecords is what a Core knows about the open records of sagas and workflows.
 type openRecords struct {
-	// checkFormat is Config.CheckOpenFormat.
+	// checkFormat is Formats.CheckOpen.
 	checkFormat func() error
 	// restoredEpoch is the arbiter's, as of the last ProtectOpen.
 	restoredEpoch uint64

@@ -57,8 +57,14 @@ type Config struct {
 	LossBound LossBound
 	// WaitingCalls is the Invoker's, or nil if no call may wait.
 	WaitingCalls CallFlusher
-	// CheckOpenFormat fails while some coordinator may not read record.OpenFormat. It must not block, and may be nil.
-	CheckOpenFormat func() error
+	// Formats is nil if every coordinator reads record.OpenFormat.
+	Formats Formats
+}
+
+// Formats knows which record formats the deployment's coordinators read.
+type Formats interface {
+	// CheckOpen fails while some coordinator may not read record.OpenFormat. It must not block.
+	CheckOpen() error
 }
 
 func (c Config) withDefaults() Config {
@@ -177,7 +183,9 @@ func NewRunner(cfg Config, store Store, journal Journal, invoker Invoker, forwar
 	r.losing.loads = make(chan struct{}, loadsAtOnce)
 	r.core = NewCore(cfg.Self.ID, cfg.Limits, r.known)
 	r.core.defaults = cfg.Defaults
-	r.core.open.checkFormat = cfg.CheckOpenFormat
+	if cfg.Formats != nil {
+		r.core.open.checkFormat = cfg.Formats.CheckOpen
+	}
 	r.core.sharing.holdsCalls = cfg.WaitingCalls != nil
 	if cfg.Regions != nil {
 		r.core.recovering = r.recovering

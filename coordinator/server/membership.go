@@ -84,10 +84,13 @@ func (s *Server) updateMembership(ctx context.Context) error {
 	return unlisted
 }
 
-// checkOpenFormat is engine.Config.CheckOpenFormat. A region that does not answer is not assumed to be older: it would refuse
+// knownFormats implements engine.Formats.
+type knownFormats struct{ server *Server }
+
+// CheckOpen reports why global sagas cannot be stored yet. A region that does not answer is not assumed to be older: it would refuse
 // such records, and sagas must begin while it is down.
-func (s *Server) checkOpenFormat() error {
-	r := s.regions
+func (f knownFormats) CheckOpen() error {
+	r := f.server.regions
 	if r == nil {
 		return nil
 	}

@@ -300,7 +300,7 @@ func (s *Server) build(ctx context.Context) error {
 	s.onClose(func() error { tries.Close(); return nil })
 	s.runner = engine.NewRunner(engine.Config{
 		Self: s.member, Limits: engine.Limits{LiveMax: c.LiveMax, UnsavedMax: c.UnsavedMax, OpenBytesMax: c.ArbiterBudgetMib << 20 / 2},
-		CheckOpenFormat: s.checkOpenFormat, MemberTTL: c.MemberTtl, KeepFinished: c.KeepFinished,
+		Formats: knownFormats{s}, MemberTTL: c.MemberTtl, KeepFinished: c.KeepFinished,
 		Regions: s.beyond(), Log: s.log, Observer: countedCalls{s.observer(s.metrics), s},
 		JournalGuard: journalGuard, Shards: s.engineShards(), LossBound: lossBound{s}, WaitingCalls: s.invoker,
 		Defaults: engine.Defaults{Timeout: c.TimeoutToFail, RequestTimeout: c.RequestTimeout, RetryInterval: c.RetryInterval},

@@ -36,8 +36,8 @@ type Config struct {
 	Direct bool
 	// ThreeArbiters gives the arbiter three members. It requires Direct.
 	ThreeArbiters bool
-	// Flags are added to the regions' coordinators.
-	Flags []string
+	// Flags, if not nil, are added to the regions' coordinators. The pointer keeps Config comparable.
+	Flags *[]string
 }
 
 // Region is one region's processes, all of them on one core.
@@ -230,7 +230,11 @@ func (b *Bed) planRegion(name string, core int, next func() string) error {
 	}
 	r := &Region{Name: name, File: dir + ".yaml", HTTP: next(), GRPC: next(), Admin: next(), Wallet: "http://" + wallet, Journal: "sqlite:" + filepath.Join(dir, "coordinator", "data", "journal.db")}
 	b.Regions[core] = r
-	own, err := b.launcher.AddRegion(name, local.Addresses{HTTP: r.HTTP, GRPC: r.GRPC, Admin: r.Admin}, next(), r.File, append([]string{level}, b.o.Flags...)...)
+	flags := []string{level}
+	if b.o.Flags != nil {
+		flags = append(flags, *b.o.Flags...)
+	}
+	own, err := b.launcher.AddRegion(name, local.Addresses{HTTP: r.HTTP, GRPC: r.GRPC, Admin: r.Admin}, next(), r.File, flags...)
 	if err != nil {
 		return err
 	}

@@ -29,7 +29,7 @@ func (r *Rig) startRegions(ctx context.Context, name, dir string) (*Contender, e
 	if name == LockstepSurvive {
 		flags = append(flags, "--survive", "region")
 	}
-	b, err := bed.New(ctx, bed.Config{Kafka: "embedded", Dir: dir, Bin: r.BinDir, Direct: true, ThreeArbiters: true, Flags: flags})
+	b, err := bed.New(ctx, bed.Config{Kafka: "embedded", Dir: dir, Bin: r.BinDir, Direct: true, ThreeArbiters: true, Flags: &flags})
 	r.defers(func(context.Context) error { b.Close(); return nil })
 	if err != nil {
 		return nil, err
