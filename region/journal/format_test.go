@@ -17,7 +17,7 @@ import (
 // inNewerFormat returns an intact row of an unknown format, whose decision follows previous.
 func inNewerFormat(t *testing.T, row *engine.Row, previous record.Head) engine.Row {
 	t.Helper()
-	marker, err := proto.Marshal(&recordpb.Closed{FormatVersion: 4})
+	marker, err := proto.Marshal(&recordpb.Closed{FormatVersion: uint32(format.Record.Version) + 1})
 	if err != nil {
 		t.Fatal(err)
 	}
