@@ -11,7 +11,7 @@ import (
 )
 
 func TestACoveredRegionTakesOverDuringItsRejoin(t *testing.T) {
-	t.Parallel()
+	// This test is not parallel, because its hand-back of all slots needs both cores.
 	s := newSurvivor(t)
 	s.restartWith(surviveFlags...)
 	s.awaitProtected()
