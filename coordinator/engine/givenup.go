@@ -28,6 +28,8 @@ type ownLosses struct {
 	turns chan struct{}
 	// settlements is the same for those that are telling the arbiter.
 	settlements chan struct{}
+	// loads is the same for those that are reading the store. Reading all slots at once would copy the whole store into memory.
+	loads chan struct{}
 }
 
 // GiveUpRecords makes this process hand back the failed-over slots in that way. It lasts until the process ends, and covers

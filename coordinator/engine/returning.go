@@ -185,6 +185,14 @@ func (r *Runner) isResumedByOwner(o slot.Owner, tx *record.Tx) bool {
 
 // leftOf reads what the store has of a slot, with the rows and events of it that belong in the journal. It leaves out what skip selects.
 func (r *Runner) leftOf(ctx context.Context, n int, skip func(*record.Tx) bool) (left map[txn.Gid]*record.Tx, rows []Row, events []record.Event, err error) {
+	if loads := r.losing.loads; loads != nil {
+		select {
+		case loads <- struct{}{}:
+			defer func() { <-loads }()
+		case <-ctx.Done():
+			return nil, nil, nil, fmt.Errorf("wait to read slot %d: %w", n, ctx.Err())
+		}
+	}
 	left = map[txn.Gid]*record.Tx{}
 	if err := r.store.Load(ctx, n, func(gid txn.Gid, value []byte) error {
 		tx, err := record.Decode(value)

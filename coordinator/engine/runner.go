@@ -180,6 +180,7 @@ func NewRunner(cfg Config, store Store, journal Journal, invoker Invoker, forwar
 	}
 	r.losing.turns = make(chan struct{}, handBacksAtOnce)
 	r.losing.settlements = make(chan struct{}, settlementsAtOnce)
+	r.losing.loads = make(chan struct{}, loadsAtOnce)
 	r.core = NewCore(cfg.Self.ID, cfg.Limits, r.known)
 	r.core.defaults = cfg.Defaults
 	if cfg.Formats != nil {
