@@ -16,9 +16,7 @@ for name in payments checkout arbiter otto; do
   sed "s/ann\./$name./" regions.yaml > $name.yaml
   says 'needs OU=' lockstep region policy --no-require-approval --context $name.yaml
   says 'needs OU=' lockstep participant rm payments --context $name.yaml
-  refusal='needs OU='
-  [ $name != arbiter ] || refusal='west did not confirm that you may change it; nothing was written' # A member may read the arbiter.
-  says "$refusal" lockstep region failover --from east --to west --at-risk block --fenced-by power --although-it-answers --confirm-region east --plan any --context $name.yaml
+  says 'needs OU=' lockstep region failover --from east --to west --at-risk block --fenced-by power --although-it-answers --confirm-region east --plan any --context $name.yaml
   says 'status 403' as $name -X DELETE https://127.0.0.1:36788/v1/control/participants/payments
   for route in lockstep/fence lockstep/repair merchant/income/confirm 'buyer/pay/try?gid=g&branch_id=1&op=try&trans_type=tcc'; do
     says 'status 403' as $name -d '{}' "$EAST/$route"
