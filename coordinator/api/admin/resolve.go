@@ -124,7 +124,8 @@ func (s *Server) resolved(ctx context.Context, gid txn.Gid, decision txn.Resolve
 	if awaitsRecord := refused != nil && refused.Code == txn.CodeInDoubt; awaitsRecord && !decision.ByOperator {
 		return s.Engine.Do(ctx, engine.Request{Gid: gid, Want: engine.WantAccepted})
 	}
-	if !commit || s.Late == nil || err != nil && !unknown {
+	isResumed := err == nil && rep.State.IsKeptStepwise() // It runs its remaining steps, and is not committed yet.
+	if !commit || isResumed || s.Late == nil || err != nil && !unknown {
 		return rep, err
 	}
 	late, lerr := s.Late.Record(ctx, gid)

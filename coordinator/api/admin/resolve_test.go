@@ -159,3 +159,14 @@ func TestACommitWithoutAHoldWarnsOrIsRefused(t *testing.T) {
 		}
 	}
 }
+
+func TestAResumedSagaIsNotPostedFromTheLostRegionsRecord(t *testing.T) {
+	saga := txn.State{Gid: "g1", Mode: txn.ModeSaga, Phase: txn.PhaseRunning, Opt: txn.Options{Durability: txn.Global}}
+	s, late := serverOf(&fake{rep: engine.Reply{State: saga}}), &lateOf{tx: &record.Tx{State: saga}}
+	s.Late = late
+	w := httptest.NewRecorder()
+	s.Handler().ServeHTTP(w, httptest.NewRequest("POST", "/v1/transaction/resolve?gid=g1&decision=commit&reason=T-1", nil))
+	if w.Code != http.StatusOK || late.posted != 0 {
+		t.Errorf("%d %s, posted %d times", w.Code, w.Body, late.posted)
+	}
+}

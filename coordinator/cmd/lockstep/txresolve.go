@@ -11,7 +11,7 @@ import (
 type txResolveCmd struct {
 	target
 	Gid    []string `arg:"" sep:"none" help:"Gids of the transactions. Each is resolved separately; a failure does not stop the others."`
-	Commit bool     `help:"Commit the transactions." xor:"decision" required:""`
+	Commit bool     `help:"Commit the transactions. A global saga or workflow first runs its remaining steps, and can still be refused." xor:"decision" required:""`
 	Abort  bool     `help:"Abort the transactions." xor:"decision" required:""`
 	Reason string   `help:"Reason for the audit log, such as a ticket." required:"" placeholder:"TEXT"`
 	DryRun bool     `help:"Check that each transaction can take this decision, and change nothing."`

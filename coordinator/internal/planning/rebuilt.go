@@ -21,7 +21,8 @@ func (p *Planner) commitForOperator(ctx context.Context, req engine.Request, dec
 	}
 	req.Event = decision
 	reply, err := next(ctx, req)
-	if err == nil && !reply.State.Phase.Decided() { // An older holder takes restored branches for a read.
+	isResumed := reply.State.IsKeptStepwise() && !reply.State.InDoubt
+	if err == nil && !reply.State.Phase.Decided() && !isResumed { // An older holder takes restored branches for a read.
 		return engine.Reply{}, unplannedError{errors.New("nothing was decided, because the coordinator that holds its slot is of an older release; upgrade it, and repeat the command")}
 	}
 	return reply, err

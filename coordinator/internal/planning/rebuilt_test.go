@@ -167,3 +167,14 @@ func TestAGidThatIsRebuiltAfterTheCheckIsNotCommitted(t *testing.T) {
 		t.Errorf("sent %t: %v", isSent, err)
 	}
 }
+
+func TestAnOperatorsCommitThatResumesASagaIsASuccess(t *testing.T) {
+	f := newReplicatedFixture(t)
+	resumes := func(_ context.Context, req engine.Request) (engine.Reply, error) {
+		return engine.Reply{State: txn.State{Gid: "g", Mode: txn.ModeSaga, Phase: txn.PhaseRunning, InDoubt: req.Event == nil, Opt: txn.Options{Durability: txn.Global}}}, nil
+	}
+	commit := engine.Request{Gid: "g", Event: txn.Resolve{Commit: true, ByOperator: true, Reason: "ticket"}}
+	if _, err := f.planner.Around(t.Context(), commit, resumes); err != nil {
+		t.Error(err)
+	}
+}
