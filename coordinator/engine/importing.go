@@ -3,6 +3,7 @@ package engine
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 
 	"golang.org/x/sync/errgroup"
@@ -93,17 +94,16 @@ func (r *Runner) importSlot(ctx context.Context, in *imported) error {
 	if in.came.Own.Seq != 0 || in.came.Cut || in.owner.Forced() {
 		cl.Head = in.came.Own
 	}
-	var stored []txn.Gid
+	stored := map[txn.Gid][]byte{}
 	loading, cancel := context.WithTimeout(ctx, arrivalsTimeout)
 	defer cancel()
-	if err := r.store.Load(loading, cl.Slot, func(gid txn.Gid, _ []byte) error {
-		stored = append(stored, gid)
+	if err := r.store.Load(loading, cl.Slot, func(gid txn.Gid, value []byte) error {
+		stored[gid] = value
 		return nil
 	}); err != nil {
 		return err
 	}
 	w := importing{r: r, cl: *cl}
-	keep := map[txn.Gid]bool{}
 	for _, value := range in.came.Live {
 		tx, err := record.Decode(value)
 		if err != nil {
@@ -116,15 +116,24 @@ func (r *Runner) importSlot(ctx context.Context, in *imported) error {
 		if err := w.room(ctx, len(value)); err != nil {
 			return err
 		}
-		keep[gid] = true
+		delete(stored, gid)
 		in.txs = append(in.txs, tx)
 		w.b.Puts = append(w.b.Puts, Put{Slot: cl.Slot, Gid: gid, Value: value})
 	}
-	for _, gid := range slices.DeleteFunc(stored, func(gid txn.Gid) bool { return keep[gid] }) {
-		if err := w.room(ctx, 0); err != nil {
+	for _, gid := range slices.Sorted(maps.Keys(stored)) {
+		kept, value, err := r.keptInDoubt(ctx, in, gid, stored[gid])
+		if err != nil {
 			return err
 		}
-		w.b.Deletes = append(w.b.Deletes, Delete{Slot: cl.Slot, Gid: gid})
+		if err := w.room(ctx, len(value)); err != nil {
+			return err
+		}
+		if kept == nil {
+			w.b.Deletes = append(w.b.Deletes, Delete{Slot: cl.Slot, Gid: gid})
+			continue
+		}
+		in.txs = append(in.txs, kept)
+		w.b.Puts = append(w.b.Puts, Put{Slot: cl.Slot, Gid: gid, Value: value})
 	}
 	in.last = w.guarded(uint64(in.owner.Seal.Epoch))
 	return nil

@@ -35,6 +35,7 @@ func (c *Core) keepReturned(at int64, e *entry, theirs *record.Tx) {
 	if isAtLeastAsFar := len(theirs.State.Steps) >= len(e.tx.State.Steps); isAtLeastAsFar {
 		e.tx.State = txn.Reloaded(theirs.State)
 	}
+	e.tx.State.Opt.Durability = txn.Global // The failed region may have died while it made the transaction global.
 	e.tx.State.Epoch, e.tx.State.InDoubt, e.tx.KeptEpoch = e.slot.epoch, true, 0
 	e.isInherited = true
 	given(&e.tx.State)

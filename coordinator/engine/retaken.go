@@ -2,8 +2,10 @@ package engine
 
 import (
 	"context"
+	"fmt"
 
 	"github.com/lockstep-tx/lockstep/coordinator/record"
+	"github.com/lockstep-tx/lockstep/coordinator/txn"
 	"github.com/lockstep-tx/lockstep/region/delay"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
@@ -70,4 +72,32 @@ func (r *Runner) cutLost(ctx context.Context, m Move, lost *slot.Seal) error {
 	}
 	r.losing.cut[m.Slot].Store(uint64(lost.Epoch))
 	return nil
+}
+
+// keptInDoubt returns what replaces a stored record that has not arrived with its slot, or nil if the import deletes it.
+//
+// After an incomplete failover, this may be the only record of a saga or workflow whose steps have run. It stays unless the journal
+// has its decision. The other region may have continued it, so it waits for that region's record or for an operator.
+func (r *Runner) keptInDoubt(ctx context.Context, in *imported, gid txn.Gid, stored []byte) (_ *record.Tx, encoded []byte, _ error) {
+	if in.came.Lost == nil || !in.owner.MayLackCommits() {
+		return nil, nil, nil
+	}
+	tx, err := record.Decode(stored)
+	if err != nil {
+		return nil, nil, fmt.Errorf("record of %q: %w", string(gid), err)
+	}
+	if !isOpenStepwise(&tx.State) {
+		return nil, nil, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, arrivalsTimeout)
+	defer cancel()
+	switch decided, err := r.journal.Get(ctx, gid); {
+	case err != nil:
+		return nil, nil, fmt.Errorf("ask the journal for %q: %w", string(gid), err)
+	case decided != nil:
+		return nil, nil, nil
+	}
+	tx.PutInDoubt()
+	encoded, err = tx.Encode()
+	return tx, encoded, err
 }

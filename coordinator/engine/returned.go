@@ -30,7 +30,8 @@ func (c *Core) returned(at int64, e *entry, p *pending, theirs *record.Tx) {
 		p.finish(answer{reply: e.reply()})
 		return
 	}
-	if s.IsKeptStepwise() && theirs.State.IsKeptStepwise() && (e.tx.KeptEpoch != 0 || !s.InDoubt) {
+	isKeptCurrent := s.IsKeptStepwise() && (e.tx.KeptEpoch != 0 || !s.InDoubt)
+	if isKeptCurrent && isOpenStepwise(&theirs.State) && !theirs.State.IsAheadOf(s) {
 		c.returnedStepwise(at, e, p, theirs)
 		return
 	}
@@ -57,8 +58,9 @@ func (c *Core) returned(at int64, e *entry, p *pending, theirs *record.Tx) {
 	c.readdress(at, e, theirs.State)
 }
 
-// returnedStepwise takes back a global saga or workflow that is undecided on both sides. The record here comes from the arbiter, which
-// stored every step before the failed region did, so the returned one adds no progress.
+func isOpenStepwise(s *txn.State) bool { return s.Mode.IsStepwise() && !s.Phase.Decided() }
+
+// returnedStepwise takes back a global saga or workflow that is undecided on both sides, if the returned record adds no progress.
 //
 // The returned record ends a doubt, unless it is from an earlier loss. It proves that the failed region still ran the transaction
 // through the arbiter, so the record here is current. An abort instead could refund a saga whose irreversible step has run.
@@ -86,7 +88,7 @@ func (c *Core) learnt(at int64, e *entry, theirs *record.Tx) {
 		c.overrule(at, e, theirs.Closed)
 		return
 	}
-	if theirs.State.IsKeptStepwise() {
+	if isOpenStepwise(&theirs.State) && (theirs.State.IsKeptStepwise() || e.tx.State.IsKeptStepwise()) {
 		c.keepReturned(at, e, theirs)
 		return
 	}
@@ -120,13 +122,15 @@ func differs(here, theirs *txn.State) error {
 	refuse := func(code txn.Code, text string) error {
 		return &txn.Error{Code: code, Gid: theirs.Gid, Mode: theirs.Mode, Phase: here.Phase, Text: text}
 	}
-	switch {
+	switch step, isUncompensated := here.UncompensatedStep(theirs); {
 	case here.Phase == txn.PhaseNone && theirs.Phase.Commit():
 		return refuse(txn.CodeMismatch, "the lost region had committed it, and it is not known here")
 	case here.Phase == txn.PhaseNone:
 		return nil
 	case theirs.Phase.Decided() && here.Phase.Decided() && here.Phase.Commit() != theirs.Phase.Commit():
 		return refuse(txn.CodeMismatch, "it is "+here.Phase.String()+" here, and the lost region had it "+theirs.Phase.String())
+	case isUncompensated:
+		return refuse(txn.CodeMismatch, "it is aborted here without compensating step "+string(step)+", which the lost region may have run")
 	case here.Phase.Commit() && refusedOne(theirs):
 		return refuse(txn.CodeMismatch, "it is committed here, and a branch of it was refused in the lost region")
 	case here.Phase.Commit() && len(missing(here, theirs)) > 0 && !here.Supersedes(theirs):

@@ -23,6 +23,14 @@ func (t *Tx) EncodeOpen(epoch uint64) ([]byte, error) {
 	return open.Encode()
 }
 
+// PutInDoubt marks an undecided record that may be outdated, so that it does not end or resume by itself.
+func (t *Tx) PutInDoubt() {
+	t.State.InDoubt = true
+	t.State.Reason = "" // A reason would mark it as a withheld abort.
+	t.KeptEpoch = 0     // A saga or workflow with one counts as current.
+	t.Closed, t.Progress = nil, nil
+}
+
 // KeptEpochOf returns the KeptEpoch of an encoded record, without decoding the rest. It is 0 for malformed bytes.
 func KeptEpochOf(encoded []byte) uint64 {
 	for len(encoded) > 0 {

@@ -25,7 +25,7 @@ func (w *work) decide(commit bool, reason string) {
 			}
 		case b.Message || w.s.Mode == ModeMsg:
 			b.Two.Status = OpSkipped
-		case !doubt && (driven || w.s.Mode == ModeSaga) && !w.mayHaveRun(i):
+		case !doubt && (driven || w.s.Mode == ModeSaga) && !w.s.mayHaveRun(i):
 			b.Two.Status = OpSkipped
 		}
 	}
@@ -52,9 +52,9 @@ func (w *work) decide(commit bool, reason string) {
 
 // mayHaveRun says whether branch i's forward call may have taken effect: it was started, or it could have been at
 // this moment (a crash forgets starts, but never lets a call start before what it waits for is durable).
-func (w *work) mayHaveRun(i int) bool {
-	one := &w.s.Branches[i].One
-	return one.Attempts > 0 || one.Status != OpPending || forwardReady(&w.s, i)
+func (s *State) mayHaveRun(i int) bool {
+	one := &s.Branches[i].One
+	return one.Attempts > 0 || one.Status != OpPending || forwardReady(s, i)
 }
 
 // forwardReady says that all that branch i's forward call waits for is done.

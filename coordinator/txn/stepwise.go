@@ -35,6 +35,35 @@ func (w *work) resume() {
 	w.advance()
 }
 
+// IsAheadOf reports whether a record shows a branch or a step that another record of the same transaction knows nothing of.
+func (s *State) IsAheadOf(other *State) bool {
+	if len(s.Branches) > len(other.Branches) || len(s.Steps) > len(other.Steps) {
+		return true
+	}
+	for i := range s.Branches {
+		if s.mayHaveRun(i) && !other.mayHaveRun(i) {
+			return true
+		}
+	}
+	return false
+}
+
+// UncompensatedStep returns a step that another record of the saga may have run, and whose compensation this aborted one has skipped.
+func (s *State) UncompensatedStep(other *State) (id BranchID, found bool) {
+	if isAbortedSaga := s.Mode == ModeSaga && s.Phase.Decided() && !s.Phase.Commit(); !isAbortedSaga || other.Mode != ModeSaga {
+		return "", false
+	}
+	for i := range min(len(s.Branches), len(other.Branches)) {
+		own, theirs := &s.Branches[i], &other.Branches[i]
+		isSkipped := own.Two.Status == OpSkipped && !s.mayHaveRun(i)
+		isOwed := theirs.Cancel != "" && theirs.Two.Status == OpPending && other.mayHaveRun(i)
+		if isSkipped && isOwed {
+			return own.ID, true
+		}
+	}
+	return "", false
+}
+
 // IsClosing reports whether the row only says that a commit or rollback function has run, as those of DTM's SDK do.
 // Limits leave room for such rows, because a workflow could not otherwise finish its rollback.
 func (st *WorkflowStep) IsClosing() bool {

@@ -85,6 +85,40 @@ func (a *Arbiter) RemoveOpen(ctx context.Context, d Decision) (bool, error) {
 	return result.GetResponseTxn().GetSucceeded(), nil
 }
 
+// OpenRecord is a record of KeepOpen, as of one revision.
+type OpenRecord struct {
+	Gid      string
+	Body     []byte
+	revision int64
+}
+
+// ListOpen returns a slot's open records, for ResetOpen.
+func (a *Arbiter) ListOpen(ctx context.Context, n int) ([]OpenRecord, error) {
+	kvs, err := a.readAll(ctx, openKey(n, ""))
+	if err != nil {
+		return nil, fmt.Errorf("read the open transactions of slot %d: %w", n, err)
+	}
+	records := make([]OpenRecord, len(kvs))
+	for i, kv := range kvs {
+		_, body, _ := bytes.Cut(kv.Value, []byte(" "))
+		records[i] = OpenRecord{Gid: openGid(kv.Key), Body: body, revision: kv.ModRevision}
+	}
+	return records, nil
+}
+
+// ResetOpen stores a listed record's Body as if no holder had written it, so that it refuses no holder's write.
+// It does nothing if the record has changed since it was listed.
+func (a *Arbiter) ResetOpen(ctx context.Context, r OpenRecord) error {
+	key := openKey(slot.Of(r.Gid), r.Gid)
+	_, err := a.settle(ctx, func(t clientv3.Txn) clientv3.Txn {
+		return t.If(clientv3.Compare(clientv3.ModRevision(key), "=", r.revision)).Then(clientv3.OpPut(key, write{}.order()+string(r.Body)))
+	})
+	if err != nil {
+		return fmt.Errorf("reset the open record of %q: %w", r.Gid, err)
+	}
+	return nil
+}
+
 func isAtEpoch(n int, epoch slot.Epoch) clientv3.Cmp {
 	return clientv3.Compare(clientv3.Value(epochKey(n)), "=", epochValue(epoch))
 }

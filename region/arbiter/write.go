@@ -22,6 +22,11 @@ type write struct {
 // holderOrder starts the value of an open record. It sorts by epoch, and then by term.
 func holderOrder(d Decision, term int64) string { return fmt.Sprintf("%020d.%020d.", d.Epoch, term) }
 
+// order precedes the body of an open record.
+func (w write) order() string {
+	return fmt.Sprintf("%s%010d ", holderOrder(w.Decision, w.Term), w.version)
+}
+
 func (w write) isFenced() bool { return w.isOpen || w.Term != 0 }
 
 // ops returns the write's operations. Give the response to the first one to result.
@@ -51,7 +56,7 @@ func (w write) unfencedOps() []clientv3.Op {
 	if !w.isOpen {
 		return []clientv3.Op{clientv3.OpPut(decKey(w.Slot, w.Gid), string(w.Body)), clientv3.OpDelete(open)}
 	}
-	order := fmt.Sprintf("%s%010d ", holderOrder(w.Decision, w.Term), w.version)
+	order := w.order()
 	return []clientv3.Op{unlessAbove(open, order, clientv3.OpPut(open, order+string(w.Body)))}
 }
 

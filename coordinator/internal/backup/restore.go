@@ -206,9 +206,7 @@ func markInDoubt(ctx context.Context, snapshot clientv3.KV) (count int, err erro
 		if tx.State.Phase.Decided() {
 			return nil
 		}
-		// A reason would mark it as a withheld abort.
-		tx.State.InDoubt, tx.State.Reason, tx.Closed, tx.Progress = true, "", nil, nil
-		tx.KeptEpoch = 0 // A saga or workflow with one counts as current, and would resume without an operator.
+		tx.PutInDoubt()
 		value, err := tx.Encode()
 		if err != nil {
 			return fmt.Errorf("transaction record %q: %w", pair.Key, err)

@@ -19,7 +19,8 @@ const sweepEvery = time.Minute
 // Their clients got no answer, and a failover weeks later would otherwise run them.
 //
 // An acknowledged transaction was in the store before this holder loaded it, so the holder has it until its decision deletes the
-// open record. Records of this holder and of later ones stay, because RemoveOpen compares their terms.
+// open record. A restored store gets the open records before it serves. Records of this holder and of later ones stay, because
+// RemoveOpen compares their terms.
 type orphanSweep struct {
 	runner  *engine.Runner
 	arbiter *arbiter.Arbiter

@@ -65,11 +65,17 @@ func (g *Guard) slots() (first, last int) { return slot.ShardRange(g.Cluster, g.
 
 // Admit returns nil once the stores hold the turn, and a *Refusal if they must not serve. After any other error, repeat it.
 func (g *Guard) Admit(ctx context.Context) error {
-	if _, _, err := g.check(ctx); err != nil {
+	first, how, err := g.check(ctx)
+	if err != nil {
 		return err
 	}
 	if err := g.askOthers(ctx); err != nil {
 		return err
+	}
+	if how == restored {
+		if err := (restoredEtcd{g, first.localRev}).takeOpenRecords(ctx); err != nil {
+			return fmt.Errorf("take the arbiter's open transactions into the restored etcd: %w", err)
+		}
 	}
 	ctx, cancel := context.WithTimeout(ctx, roundTimeout)
 	defer cancel()

@@ -50,12 +50,17 @@ func New(cli *clientv3.Client, log *slog.Logger) *Store {
 	s := &Store{cli: cli, log: log}
 	for n := range s.keys {
 		s.keys[n] = slotKeys{
-			slot: fmt.Sprintf("%sslot/%04d", Prefix, n), head: fmt.Sprintf("%southead/%04d", Prefix, n), tx: fmt.Sprintf("%stx/%04d/", Prefix, n),
+			slot: fmt.Sprintf("%sslot/%04d", Prefix, n), head: fmt.Sprintf("%southead/%04d", Prefix, n), tx: recordPrefix(n),
 			events: fmt.Sprintf("%sev/%04d/", Prefix, n), imported: fmt.Sprintf("%simported/%04d", Prefix, n),
 		}
 	}
 	return s
 }
+
+func recordPrefix(n int) string { return fmt.Sprintf("%stx/%04d/", Prefix, n) }
+
+// RecordKey returns the key of a transaction's record.
+func RecordKey(gid txn.Gid) string { return recordPrefix(slot.Of(string(gid))) + string(gid) }
 
 var _ engine.Store = (*Store)(nil)
 

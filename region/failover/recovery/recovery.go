@@ -115,8 +115,8 @@ func (k *Known) settleOpen(gid txn.Gid) (*record.Tx, error) {
 	}
 	if tx.State.Mode.IsStepwise() {
 		// A step may be irreversible, so an abort is no safe default. After an incomplete failover the record may be stale, and a
-		// timeout would then skip the compensation of a step that has run.
-		tx.State.InDoubt = !k.Complete
+		// timeout would then skip the compensation of a step that has run. One that a restore has put in doubt stays so.
+		tx.State.InDoubt = tx.State.InDoubt || !k.Complete
 		if tx.KeptEpoch < k.RestoredEpoch {
 			tx.KeptEpoch = 0
 		}
