@@ -24,8 +24,9 @@ import (
 // file to the etcd. The arbiter's record changes only after such a write, and only if it is still the one that was read.
 
 const (
-	takenAtOnce     = 16
-	takeSlotTimeout = time.Minute
+	takenAtOnce = 16
+	// takeTimeout limits the listing of one slot, and the work on one record.
+	takeTimeout = time.Minute
 )
 
 // restoredEtcd writes to a guard's etcd while its turn has the revision turnRev.
@@ -75,13 +76,13 @@ func (r restoredEtcd) slotsWithOpenRecords(ctx context.Context) (found []int, _ 
 }
 
 func (r restoredEtcd) takeSlot(ctx context.Context, n int) error {
-	ctx, cancel := context.WithTimeout(ctx, takeSlotTimeout)
+	listing, cancel := context.WithTimeout(ctx, takeTimeout)
 	defer cancel()
-	records, err := r.guard.Arbiter.ListOpen(ctx, n)
+	records, err := r.guard.Arbiter.ListOpen(listing, n)
 	if err != nil {
 		return err
 	}
-	var all errgroup.Group
+	all, ctx := errgroup.WithContext(ctx)
 	all.SetLimit(takenAtOnce)
 	for _, open := range records {
 		all.Go(func() error {
@@ -95,6 +96,8 @@ func (r restoredEtcd) takeSlot(ctx context.Context, n int) error {
 }
 
 func (r restoredEtcd) take(ctx context.Context, open arbiter.OpenRecord) error {
+	ctx, cancel := context.WithTimeout(ctx, takeTimeout)
+	defer cancel()
 	tx, err := record.Decode(open.Body)
 	if err != nil {
 		return err
