@@ -51,6 +51,7 @@ spec:
           args:
             - sidecar
             - --config=/etc/sidecar/points.yaml
+            - --db-file=/etc/points/db
             - --participant=points
             - --listen=0.0.0.0:36820
             - --tls-cert=/etc/tls/tls.crt
@@ -63,10 +64,6 @@ spec:
             - --coordinator-ca=/etc/tls/ca.crt
             - --coordinator-token-file=/etc/points/token
             - --shutdown-delay=5s
-          env:
-            - name: LOCKSTEP_PARTICIPANTS_DB
-              valueFrom:
-                secretKeyRef: {name: points, key: db}
           ports:
             - {name: sidecar, containerPort: 36820}
           livenessProbe:

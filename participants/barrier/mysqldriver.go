@@ -20,12 +20,19 @@ var errInvalidMySQLConn = mysql.ErrInvalidConn
 // OpenMySQL opens the database that dsn names (a mysql:// URL or go-sql-driver's form) as a participant needs it: times parsed as UTC,
 // arguments filled in on this side, which spares a round trip per statement. The caller closes it.
 func OpenMySQL(ctx context.Context, dsn string) (*sql.DB, error) {
+	dsn, urlFile, err := sqlconn.CutURLFile(dsn)
+	if err != nil {
+		return nil, fmt.Errorf("open MySQL: %w", err)
+	}
 	cfg, err := parseMySQL(dsn)
+	if err == nil && urlFile != "" {
+		err = sqlconn.FollowMySQLURLFile(cfg, dsn, urlFile)
+	}
 	if err != nil {
 		return nil, err
 	}
 	cfg.ParseTime, cfg.InterpolateParams = true, true
-	db, err := sqlconn.OpenMySQL(cfg)
+	db, err := sqlconn.OpenMySQL(cfg, sqlconn.StrictModeSetup(cfg.Params)...)
 	if err != nil {
 		return nil, fmt.Errorf("open MySQL %s: %w", cfg.Addr, err)
 	}

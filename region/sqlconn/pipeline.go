@@ -175,7 +175,7 @@ func (t *pipelinedTx) send(ctx context.Context, last *statement) error {
 	return t.failure
 }
 
-var tableOfStatement = regexp.MustCompile(`(?is)^\s*(?:INSERT\s+INTO|UPDATE|DELETE\s+FROM|(?:SELECT|WITH)\b.*?\b(?:FROM|INTO))\s+([\w."]+)(?:\s|$)`)
+var tableOfStatement = regexp.MustCompile(`(?is)^\s*(?:/\*.*?\*/\s*)?(?:WITH \w+ AS \()?(?:INSERT\s+INTO|UPDATE|DELETE\s+FROM|(?:SELECT|WITH)\b.*?\b(?:FROM|INTO))\s+([\w."]+)(?:\s|$)`)
 
 // explainQueued names the table of the queued statement that failed, because a later statement's caller gets the error.
 func explainQueued(failed, last *statement, err error) error {

@@ -8,4 +8,5 @@ import (
 func init() {
 	stmtcache.Enable()
 	sqlconn.EnablePipelining()
+	sqlconn.EnableStrictMode()
 }

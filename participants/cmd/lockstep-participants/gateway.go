@@ -12,6 +12,7 @@ import (
 
 type gatewayCmd struct {
 	DB             string        `help:"This region's database: postgres://USER:PASSWORD@HOST:PORT/NAME, mysql://…, or sqlite:FILE." name:"db" required:"" env:"LOCKSTEP_PARTICIPANTS_DB"`
+	DBFile         dbFileFlag    `embed:""`
 	Coordinator    string        `help:"gRPC address of a coordinator in this region." required:""`
 	Channels       string        `help:"File with the channel accounts and their keys." required:"" placeholder:"FILE"`
 	SigningKey     string        `help:"Ed25519 private key in PEM that signs notifications. Use the same key in every region." required:"" placeholder:"FILE"`

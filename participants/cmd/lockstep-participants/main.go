@@ -68,6 +68,7 @@ func (c *payCmd) Run() error {
 type serveCmd struct {
 	Listen        string        `help:"Address to listen on. An address off loopback requires --tls-cert." default:"127.0.0.1:0"`
 	DB            []string      `help:"Database of all participants: postgres://USER:PASSWORD@HOST:PORT/NAME, mysql://…, or sqlite:DIR, which is created if necessary. With --replicated, repeat it to spread the accounts over several databases, always in the same order." name:"db" sep:"none"`
+	DBFile        dbFileFlag    `embed:""`
 	DBBuyer       string        `help:"Separate database for the buyers. A path without a scheme is a SQLite file." name:"db-buyer"`
 	DBMerchant    string        `help:"Separate database for merchants, stock, points and payments." name:"db-merchant"`
 	Coordinator   string        `help:"gRPC address of a coordinator. Enables the payment API at /v1. Requires a fixed port in --listen, or --base-url."`

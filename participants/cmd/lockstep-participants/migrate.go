@@ -21,13 +21,15 @@ import (
 )
 
 type migrateCmd struct {
-	Tables    string   `arg:"" enum:"barrier,wallet,serve,replicated,gateway,payments" help:"The service whose tables to create: payments, barrier (for your own participant), wallet, gateway, serve, or replicated (for serve --replicated)."`
-	DB        []string `name:"db" sep:"none" required:"" env:"LOCKSTEP_PARTICIPANTS_DB" help:"Database, with a user who may create tables: postgres://…, mysql://… or sqlite:FILE. Repeat it for a participant with several databases."`
-	Schema    string   `name:"barrier-schema" placeholder:"NAME" help:"Schema of the barrier's tables. Use the same value as for the service."`
-	GrantsFor string   `help:"Print only the SQL that lets this database user run the service. Without it, the grants follow the result and name the user app." placeholder:"USER"`
+	Tables    string     `arg:"" enum:"barrier,wallet,serve,replicated,gateway,payments" help:"The service whose tables to create: payments, barrier (for your own participant), wallet, gateway, serve, or replicated (for serve --replicated)."`
+	DB        []string   `name:"db" sep:"none" required:"" env:"LOCKSTEP_PARTICIPANTS_DB" help:"Database, with a user who may create tables: postgres://…, mysql://… or sqlite:FILE. Repeat it for a participant with several databases."`
+	DBFile    dbFileFlag `embed:""`
+	Schema    string     `name:"barrier-schema" placeholder:"NAME" help:"Schema of the barrier's tables. Use the same value as for the service."`
+	GrantsFor string     `help:"Print only the SQL that lets this database user run the service. Without it, the grants follow the result and name the user app." placeholder:"USER"`
 
-	GatewayDB     string `name:"gateway-db" env:"LOCKSTEP_GATEWAY_DB" placeholder:"URL" help:"For payments: the service's --gateway-db, if it has one."`
-	GatewaySchema string `name:"gateway-barrier-schema" placeholder:"NAME" help:"For payments: the service's --gateway-barrier-schema, if it has one."`
+	GatewayDB     string            `name:"gateway-db" env:"LOCKSTEP_GATEWAY_DB" placeholder:"URL" help:"For payments: the service's --gateway-db, if it has one."`
+	GatewayDBFile gatewayDBFileFlag `embed:""`
+	GatewaySchema string            `name:"gateway-barrier-schema" placeholder:"NAME" help:"For payments: the service's --gateway-barrier-schema, if it has one."`
 }
 
 // Run creates or upgrades the tables.

@@ -21,25 +21,27 @@ import (
 )
 
 type paymentsCmd struct {
-	Coordinator   string   `help:"gRPC address of a coordinator in this region. Without it, the service runs its own under --data-dir." placeholder:"ADDRESS"`
-	DB            []string `help:"This region's database: postgres://USER:PASSWORD@HOST:PORT/NAME, mysql://…, or sqlite:DIR. Repeat it to spread the balances over several, always in the same order." name:"db" sep:"none" env:"LOCKSTEP_PARTICIPANTS_DB"`
-	Listen        string   `help:"Private address for the balance API, the operator routes and the coordinators' calls to the balances. An address off loopback requires --tls-cert." default:"127.0.0.1:36800"`
-	GatewayListen string   `help:"Private address for the coordinators' calls to the gateway, which keeps channel payments and books. Required with --coordinator." placeholder:"ADDRESS"`
-	PublicListen  string   `help:"Address for merchants and channel callbacks. An address off loopback requires --public-cert." placeholder:"ADDRESS"`
-	Channels      string   `help:"File with the channel accounts and their keys." placeholder:"FILE"`
-	Mappings      string   `help:"Directory with each channel's statement mapping, recon-NAME.yaml. Defaults to the directory of --channels." placeholder:"DIR"`
-	BankMapping   string   `help:"Mapping file of the bank account's statements, with the kind bill and a source. Day end then compares them with the books." placeholder:"FILE"`
-	SigningKey    string   `help:"Ed25519 private key in PEM that signs messages and notifications. Use the same key in every region." placeholder:"FILE"`
-	Keyset        string   `help:"Keyset that encrypts card tokens; see lockstep keyset create. Use the same one in every region." placeholder:"FILE"`
-	RegionsFile   string   `help:"The regions file. Messages to subscribers' topics go to the Kafka that it lists for --region." placeholder:"FILE"`
-	CreateTopics  bool     `help:"Create a subscriber's missing topic with the brokers' defaults. Without it, only the embedded broker gets one, with one partition."`
-	Region        string   `help:"This region's name. With the embedded coordinator, it defaults to east." placeholder:"NAME"`
+	Coordinator   string     `help:"gRPC address of a coordinator in this region. Without it, the service runs its own under --data-dir." placeholder:"ADDRESS"`
+	DB            []string   `help:"This region's database: postgres://USER:PASSWORD@HOST:PORT/NAME, mysql://…, or sqlite:DIR. Repeat it to spread the balances over several, always in the same order." name:"db" sep:"none" env:"LOCKSTEP_PARTICIPANTS_DB"`
+	DBFile        dbFileFlag `embed:""`
+	Listen        string     `help:"Private address for the balance API, the operator routes and the coordinators' calls to the balances. An address off loopback requires --tls-cert." default:"127.0.0.1:36800"`
+	GatewayListen string     `help:"Private address for the coordinators' calls to the gateway, which keeps channel payments and books. Required with --coordinator." placeholder:"ADDRESS"`
+	PublicListen  string     `help:"Address for merchants and channel callbacks. An address off loopback requires --public-cert." placeholder:"ADDRESS"`
+	Channels      string     `help:"File with the channel accounts and their keys." placeholder:"FILE"`
+	Mappings      string     `help:"Directory with each channel's statement mapping, recon-NAME.yaml. Defaults to the directory of --channels." placeholder:"DIR"`
+	BankMapping   string     `help:"Mapping file of the bank account's statements, with the kind bill and a source. Day end then compares them with the books." placeholder:"FILE"`
+	SigningKey    string     `help:"Ed25519 private key in PEM that signs messages and notifications. Use the same key in every region." placeholder:"FILE"`
+	Keyset        string     `help:"Keyset that encrypts card tokens; see lockstep keyset create. Use the same one in every region." placeholder:"FILE"`
+	RegionsFile   string     `help:"The regions file. Messages to subscribers' topics go to the Kafka that it lists for --region." placeholder:"FILE"`
+	CreateTopics  bool       `help:"Create a subscriber's missing topic with the brokers' defaults. Without it, only the embedded broker gets one, with one partition."`
+	Region        string     `help:"This region's name. With the embedded coordinator, it defaults to east." placeholder:"NAME"`
 
-	Participant        string `help:"The name under which the balances are registered. It must never change." default:"payments"`
-	GatewayParticipant string `help:"The name under which the channel payments and books are registered. It must never change." default:"gateway"`
-	Schema             string `help:"Schema of the balances' barrier. Regions that share a MySQL or MariaDB server need one each." name:"barrier-schema" placeholder:"NAME"`
-	GatewayDB          string `help:"Database of the gateway, if you ran the older gateway command with its own. Defaults to the first --db." name:"gateway-db" env:"LOCKSTEP_GATEWAY_DB" placeholder:"URL"`
-	GatewaySchema      string `help:"Schema of the gateway's barrier, if you ran the older gateway command with its own." name:"gateway-barrier-schema" placeholder:"NAME"`
+	Participant        string            `help:"The name under which the balances are registered. It must never change." default:"payments"`
+	GatewayParticipant string            `help:"The name under which the channel payments and books are registered. It must never change." default:"gateway"`
+	Schema             string            `help:"Schema of the balances' barrier. Regions that share a MySQL or MariaDB server need one each." name:"barrier-schema" placeholder:"NAME"`
+	GatewayDB          string            `help:"Database of the gateway, if you ran the older gateway command with its own. Defaults to the first --db." name:"gateway-db" env:"LOCKSTEP_GATEWAY_DB" placeholder:"URL"`
+	GatewayDBFile      gatewayDBFileFlag `embed:""`
+	GatewaySchema      string            `help:"Schema of the gateway's barrier, if you ran the older gateway command with its own." name:"gateway-barrier-schema" placeholder:"NAME"`
 
 	Monitors       []string      `help:"Certificates that may read /metrics and nothing else, named as in --allow-coordinator." name:"allow-monitor" placeholder:"NAME"`
 	Clean          []string      `help:"Admin URLs of all the region's coordinators. Enables hourly deletion of expired barrier rows." placeholder:"URL"`

@@ -13,13 +13,14 @@ import (
 )
 
 type sidecarCmd struct {
-	Config       string `help:"YAML file with your table, its columns and your branches. See docs/sidecar.md." required:"" placeholder:"FILE"`
-	DB           string `name:"db" help:"This region's database: postgres://USER:PASSWORD@HOST:PORT/NAME, mysql://…, or sqlite:FILE." required:"" env:"LOCKSTEP_PARTICIPANTS_DB"`
-	Listen       string `help:"Address to listen on. An address off loopback requires --tls-cert." default:"127.0.0.1:0"`
-	App          string `help:"Where your application serves plans: unix:PATH, or an http:// URL on loopback. Overrides the key app in --config." placeholder:"ADDRESS"`
-	Coordinator  string `help:"gRPC address of a coordinator in this region. It is needed to allocate ids, to edit and close accounts, and to read those of other regions."`
-	Participant  string `help:"The name under which the sidecar is registered. Defaults to the table's name."`
-	CreateTables bool   `help:"Create the file's tables if they are missing."`
+	Config       string     `help:"YAML file with your table, its columns and your branches. See docs/sidecar.md." required:"" placeholder:"FILE"`
+	DB           string     `name:"db" help:"This region's database: postgres://USER:PASSWORD@HOST:PORT/NAME, mysql://…, or sqlite:FILE." required:"" env:"LOCKSTEP_PARTICIPANTS_DB"`
+	DBFile       dbFileFlag `embed:""`
+	Listen       string     `help:"Address to listen on. An address off loopback requires --tls-cert." default:"127.0.0.1:0"`
+	App          string     `help:"Where your application serves plans: unix:PATH, or an http:// URL on loopback. Overrides the key app in --config." placeholder:"ADDRESS"`
+	Coordinator  string     `help:"gRPC address of a coordinator in this region. It is needed to allocate ids, to edit and close accounts, and to read those of other regions."`
+	Participant  string     `help:"The name under which the sidecar is registered. Defaults to the table's name."`
+	CreateTables bool       `help:"Create the file's tables if they are missing."`
 
 	Schema        string        `name:"barrier-schema" help:"Schema of the barrier's tables. Regions that share a MySQL or MariaDB server need one each." placeholder:"NAME"`
 	DBConnections int           `name:"db-connections" help:"Maximum connections from this process to a PostgreSQL or MySQL database." default:"32"`

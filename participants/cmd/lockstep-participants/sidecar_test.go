@@ -26,7 +26,6 @@ type exampleProbe struct {
 type exampleContainer struct {
 	Name          string
 	Command, Args []string
-	Env           []struct{ Name string }
 	Ports         []struct {
 		Name string
 		Port int `yaml:"containerPort"`
@@ -85,7 +84,8 @@ func mountExample(t *testing.T, root string, ca *testca.Identity) exampleContain
 		return string(text)
 	}
 	own := ca.Issue(t, "points")
-	secrets := map[string]map[string]string{"points-tls": {"tls.crt": read(own.Cert), "tls.key": read(own.Key), "ca.crt": read(ca.Cert)}, "points": {"token": "token"}}
+	secrets := map[string]map[string]string{"points-tls": {"tls.crt": read(own.Cert), "tls.key": read(own.Key), "ca.crt": read(ca.Cert)},
+		"points": {"token": "token", "db": "sqlite:" + filepath.Join(root, "db")}}
 	volumes := map[string]map[string]string{}
 	for _, v := range pod.Volumes {
 		if volumes[v.Name] = configMaps[v.ConfigMap.Name]; v.Secret.Name != "" {
@@ -111,7 +111,6 @@ func TestTheKubernetesExampleStartsAndPassesItsProbes(t *testing.T) {
 	coordinator, err := net.Listen("tcp", "127.0.0.1:0") // It never answers.
 	noError(t, err)
 	defer func() { noError(t, coordinator.Close()) }()
-	t.Setenv(c.Env[0].Name, "sqlite:"+filepath.Join(root, "db"))
 	var args []string
 	for _, arg := range c.Args {
 		args = append(args, strings.Replace(arg, "=/", "="+root+"/", 1))

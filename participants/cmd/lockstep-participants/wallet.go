@@ -24,6 +24,7 @@ import (
 type walletCmd struct {
 	Listen     string        `help:"Address to listen on. An address off loopback requires --tls-cert." default:"127.0.0.1:0"`
 	DB         []string      `help:"Database of this region's wallets: postgres://USER:PASSWORD@HOST:PORT/NAME, mysql://…, or sqlite:FILE. Repeat it to spread the wallets over several databases, always in the same order." name:"db" sep:"none" required:""`
+	DBFile     dbFileFlag    `embed:""`
 	Schema     string        `help:"Schema of the barrier tables. Defaults to dtm_barrier. Each region on one MySQL or MariaDB server needs its own, or their epochs conflict." name:"barrier-schema" placeholder:"NAME"`
 	Clean      []string      `help:"Admin URLs of all coordinators of this region. With them, old barrier rows are deleted once an hour." placeholder:"URL"`
 	PortFile   string        `help:"Write the listening port to this file once it is served." type:"path"`

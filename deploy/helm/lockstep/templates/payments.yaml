@@ -25,6 +25,7 @@ spec:
       {{- include "lockstep.pod" . | nindent 6 }}
       {{- include "lockstep.scheduling" (list . "payments") | nindent 6 }}
       {{- include "lockstep.volumesOf" (list . "payments") | nindent 6 }}
+        - {name: database, secret: {secretName: {{ required "set payments.databaseSecret" $values.databaseSecret }}}}
         {{- if $public.enabled }}
         - {name: public-tls, secret: {secretName: {{ required "set payments.public.tlsSecret" $public.tlsSecret }}}}
         {{- end }}
@@ -56,6 +57,7 @@ spec:
         - name: payments
           {{- include "lockstep.container" . | nindent 10 }}
           {{- include "lockstep.mountsOf" (list . "payments") | nindent 10 }}
+            - {name: database, mountPath: /etc/lockstep/database, readOnly: true}
             {{- if $public.enabled }}
             - {name: public-tls, mountPath: /etc/lockstep/public-tls, readOnly: true}
             {{- end }}
@@ -71,6 +73,10 @@ spec:
           command: [/usr/bin/lockstep-participants]
           args:
             - payments
+            {{- $hasOwnDatabase := regexMatch `"--db[="]|"LOCKSTEP_PARTICIPANTS_DB"` (toJson $values) }}
+            {{- if not $hasOwnDatabase }}
+            - --db-file=/etc/lockstep/database/url
+            {{- end }}
             - --listen=0.0.0.0:36800
             - --gateway-listen=0.0.0.0:36810
             - --tls-cert=/etc/lockstep/tls/tls.crt
@@ -121,11 +127,7 @@ spec:
             {{- range $values.extraArgs }}
             - {{ quote . }}
             {{- end }}
-          env:
-            - {name: LOCKSTEP_PARTICIPANTS_DB, valueFrom: {secretKeyRef: {name: {{ required "set payments.databaseSecret" $values.databaseSecret }}, key: url}}}
-            {{- range $values.env }}
-            - {{ toJson . }}
-            {{- end }}
+          env: {{ toJson $values.env }}
           ports:
             - {name: api, containerPort: 36800}
             - {name: gateway, containerPort: 36810}
