@@ -6,6 +6,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/auth"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/accountread"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/historycopy"
 	"github.com/lockstep-tx/lockstep/region/registry"
 )
 
@@ -16,6 +17,13 @@ func (s *Server) accountReader() *accountread.Server {
 	p := s.regions.place
 	return &accountread.Server{Owners: p.Owners, Participants: p.Registry().Table, RegionName: p.RegionName, HTTP: s.regions.http, MayRead: s.mayReadAccounts, Count: s.countRead,
 		ConfirmOwners: p.ConfirmOwners, MayBeDeposed: s.mayBeDeposed, Heard: p.Heard, MoveWait: accountread.MoveWait, Do: s.runner.Do}
+}
+
+func (s *Server) historyCopier() *historycopy.Server {
+	if s.regions == nil {
+		return &historycopy.Server{}
+	}
+	return &historycopy.Server{Region: s.cfg.Region, Participants: s.regions.place.Registry().Table, MayUse: s.mayReadAccounts, HTTP: s.regions.http}
 }
 
 // mayReadAccounts admits an application only if the participant lists its tenant by name.

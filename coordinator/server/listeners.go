@@ -203,6 +203,7 @@ func (s *Server) grpcServer() *grpc.Server {
 	s.wire.RegisterGRPC(g)
 	s.native.RegisterGRPC(g)
 	apipb.RegisterAccountsServer(g, s.accountReader())
+	apipb.RegisterHistoryTablesServer(g, s.historyCopier())
 	peer.Register(g, s.runner)
 	healthpb.RegisterHealthServer(g, &grpcHealth{s: s})
 	reflection.Register(g)
@@ -224,7 +225,7 @@ func needOf(method string) (auth.Role, bool) {
 		return auth.RoleNone, false
 	case strings.HasPrefix(method, dtmService):
 		return auth.RoleOperator, true
-	case method == apipb.Accounts_Read_FullMethodName:
+	case method == apipb.Accounts_Read_FullMethodName, method == apipb.HistoryTables_CopyHistory_FullMethodName:
 		return auth.RoleOperator, false
 	}
 	switch strings.TrimPrefix(method, nativeService) {

@@ -26,7 +26,7 @@ import (
 
 // applicationRoutes returns the HTTP paths and gRPC methods of the application role. Each checks the caller's tenant.
 func applicationRoutes() map[string]bool {
-	routes := map[string]bool{"/api/json-rpc": true, nativehttp.OpenAPIPath: true, apipb.Accounts_Read_FullMethodName: true}
+	routes := map[string]bool{"/api/json-rpc": true, nativehttp.OpenAPIPath: true, apipb.Accounts_Read_FullMethodName: true, apipb.HistoryTables_CopyHistory_FullMethodName: true}
 	for prefix, names := range map[string]string{
 		dtmwire.Prefix + "/": "newGid version prepare submit abort registerBranch registerTccBranch registerXaBranch prepareWorkflow query all",
 		dtmService:           "NewGid Prepare Submit Abort RegisterBranch PrepareWorkflow",

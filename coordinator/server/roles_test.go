@@ -29,7 +29,7 @@ var admitted = map[string]string{
 	"application viewer operator admin": "/openapi.json GET:newGid GET:version GET:query GET:all Coordinator/Get Coordinator/Watch Coordinator/List Coordinator/NewGid",
 	"application operator admin": `POST:prepare POST:submit POST:abort POST:registerBranch POST:registerTccBranch POST:registerXaBranch POST:prepareWorkflow POST:/api/json-rpc
 		Dtm/NewGid Dtm/Prepare Dtm/Submit Dtm/Abort Dtm/RegisterBranch Dtm/PrepareWorkflow
-		Coordinator/Begin Coordinator/Register Coordinator/Commit Coordinator/Abort Coordinator/Execute Accounts/Read`,
+		Coordinator/Begin Coordinator/Register Coordinator/Commit Coordinator/Abort Coordinator/Execute Accounts/Read HistoryTables/CopyHistory`,
 	"viewer operator admin": `/ /v1/ /debug/clock/ GET:/metrics /api/metrics GET:/v1/control/any POST:/v1/control/any
 		GET:/v1/transactions GET:/v1/transaction GET:/v1/transaction/resolvable GET:/v1/status GET:/v1/slots GET:/v1/activity GET:/v1/floors GET:/v1/floors/held
 		GET:/v1/journal/loss GET:/v1/region/applied GET:/v1/region/holds GET:/v1/region/health GET:/v1/region/paths GET:/v1/region/accounts GET:/v1/region/status GET:/v1/region/stores GET:/v1/region/participant-stores GET:/v1/region/epochs GET:/v1/region/heads GET:/v1/region/received GET:/v1/region/exposure

@@ -60,6 +60,8 @@ func (p *Participant) audit(ctx context.Context, q url.Values) (any, error) {
 		LostReleases    map[int]int64       `json:"lost_releases,omitempty"`
 		// HistoryRows says how much a whole audit has read that does not belong to an account.
 		HistoryRows int64 `json:"history_rows,omitempty"`
+		// HistoryTables means that the participant serves history.Tables.
+		HistoryTables bool `json:"history_tables,omitempty"`
 	}
 	out.Invariants = p.invariants != nil
 	if out.Audit, err = p.auditBarrier(ctx, time.UnixMilli(since), q.Get("changed_since")); err != nil {
@@ -69,6 +71,7 @@ func (p *Participant) audit(ctx context.Context, q url.Values) (any, error) {
 		return nil, err
 	}
 	if keeper := p.historyKeeper(); keeper != nil {
+		out.HistoryTables = keeper.HasHistoryTables()
 		slots := make([]int, barrier.SlotCount)
 		for slot := range slots {
 			slots[slot] = slot

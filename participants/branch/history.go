@@ -16,6 +16,7 @@ import (
 type historyKeeper interface {
 	// KeepsHistory reports whether the tables for ServeHistory and ReleaseLive can be used.
 	KeepsHistory() bool
+	HasHistoryTables() bool
 	ServeHistory(ctx context.Context, action string, request io.Reader) (any, error)
 	ReleaseLive(ctx context.Context, homes []barrier.Home) error
 	HomesLive(ctx context.Context, homes []barrier.Home) error

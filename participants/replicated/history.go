@@ -119,6 +119,8 @@ func (s *store) ServeHistory(ctx context.Context, action string, body io.Reader)
 		return serve(ctx, body, s.mergeOutcomes)
 	case history.DoRestore:
 		return serve(ctx, body, s.restoreAccounts)
+	case history.DoListRows, history.DoRowStates, history.DoReadRows, history.DoWriteRows:
+		return s.serveHistoryTables(ctx, action, body)
 	}
 	return nil, fmt.Errorf("%w: do: %.40q is not an action", barrier.ErrInvalid, action)
 }

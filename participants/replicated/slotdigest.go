@@ -136,7 +136,7 @@ func (s *store) enable(ctx context.Context, in history.Enabling) (history.Progre
 	}
 	slots = slices.DeleteFunc(slots, func(slot int) bool { return digests[slot].counts > 0 })
 	counted, err := s.count(ctx, slots, func(string, int64) {})
-	return history.Progress{More: counted < len(slots)}, err
+	return history.Progress{More: counted < len(slots), HasTables: s.HasHistoryTables()}, err
 }
 
 // count corrects the digests of the first slots, at least one, and returns their number. It visits each account's term.

@@ -40,6 +40,11 @@ const (
 	DoReadOutcomes  = "read-outcomes"  // Outcomes without branches; the next Outcomes
 	DoWriteOutcomes = "write-outcomes" // Outcomes; nothing
 	DoRestore       = "restore"        // Restoration; Difference by account
+
+	DoListRows  = "list-rows"  // RowCursor; RowList
+	DoRowStates = "row-states" // RowQuery; RowStates
+	DoReadRows  = "read-rows"  // RowQuery; Rows
+	DoWriteRows = "write-rows" // Rows; why the database has rejected some, or ""
 )
 
 // ErrRefused means that the slots cannot move until an operator has acted.
@@ -191,6 +196,8 @@ type Progress struct {
 	Entries     int  `json:"entries,omitempty"`
 	BarrierRows int  `json:"barrier_rows,omitempty"`
 	More        bool `json:"more,omitempty"`
+	// HasTables, in the answer to DoEnable, means that the participant has history tables; see Tables.
+	HasTables bool `json:"has_tables,omitempty"`
 }
 
 // Endpoint posts to one database of a participant in one region.

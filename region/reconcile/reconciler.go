@@ -51,6 +51,8 @@ type Reconciler struct {
 	Concurrent bool
 	// Incremental makes Detect compare only the replicated accounts with entries since its window began, and skip their invariants.
 	Incremental bool
+	// SkipHistoryTables leaves out the sidecars' history tables, which may be large.
+	SkipHistoryTables bool
 	// AwaitReplicas is how long Detect waits for replicas whose postings differ from their home's, before it reports them. 0 ignores them.
 	AwaitReplicas time.Duration
 	// SettledTo returns a Unix time in milliseconds such that every transaction decided before it has finished, or 0 if it cannot tell.
@@ -77,6 +79,7 @@ func (r *Reconciler) scanner() *compare.Scanner {
 	}
 	s := &r.state
 	s.Client, s.Owners, s.ReadOwners, s.SettledTo, s.Audit = r.client(), r.Owners, r.ReadOwners, r.SettledTo, r.Audit
+	s.SkipHistoryTables = r.SkipHistoryTables
 	s.StaleAfter, s.JournalsReach, s.Moving, s.AwaitReplicas = r.StaleAfter, r.JournalsReach, r.Moving, r.AwaitReplicas
 	s.Concurrent, s.Incremental = r.Concurrent, r.Incremental
 	return s

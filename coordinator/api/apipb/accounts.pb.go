@@ -21,6 +21,118 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+type CopyHistoryRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Participant   string                 `protobuf:"bytes,1,opt,name=participant,proto3" json:"participant,omitempty"`
+	Cursor        []byte                 `protobuf:"bytes,2,opt,name=cursor,proto3" json:"cursor,omitempty"` // of the previous reply; empty at the start
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CopyHistoryRequest) Reset() {
+	*x = CopyHistoryRequest{}
+	mi := &file_coordinator_api_apipb_accounts_proto_msgTypes[0]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CopyHistoryRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CopyHistoryRequest) ProtoMessage() {}
+
+func (x *CopyHistoryRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_coordinator_api_apipb_accounts_proto_msgTypes[0]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CopyHistoryRequest.ProtoReflect.Descriptor instead.
+func (*CopyHistoryRequest) Descriptor() ([]byte, []int) {
+	return file_coordinator_api_apipb_accounts_proto_rawDescGZIP(), []int{0}
+}
+
+func (x *CopyHistoryRequest) GetParticipant() string {
+	if x != nil {
+		return x.Participant
+	}
+	return ""
+}
+
+func (x *CopyHistoryRequest) GetCursor() []byte {
+	if x != nil {
+		return x.Cursor
+	}
+	return nil
+}
+
+type CopyHistoryReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Cursor        []byte                 `protobuf:"bytes,1,opt,name=cursor,proto3" json:"cursor,omitempty"`   // empty after the last page
+	Copied        int64                  `protobuf:"varint,2,opt,name=copied,proto3" json:"copied,omitempty"`  // rows of this page, counted once for each region
+	Problem       string                 `protobuf:"bytes,3,opt,name=problem,proto3" json:"problem,omitempty"` // why a region still lacks some of them
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CopyHistoryReply) Reset() {
+	*x = CopyHistoryReply{}
+	mi := &file_coordinator_api_apipb_accounts_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CopyHistoryReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CopyHistoryReply) ProtoMessage() {}
+
+func (x *CopyHistoryReply) ProtoReflect() protoreflect.Message {
+	mi := &file_coordinator_api_apipb_accounts_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CopyHistoryReply.ProtoReflect.Descriptor instead.
+func (*CopyHistoryReply) Descriptor() ([]byte, []int) {
+	return file_coordinator_api_apipb_accounts_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *CopyHistoryReply) GetCursor() []byte {
+	if x != nil {
+		return x.Cursor
+	}
+	return nil
+}
+
+func (x *CopyHistoryReply) GetCopied() int64 {
+	if x != nil {
+		return x.Copied
+	}
+	return 0
+}
+
+func (x *CopyHistoryReply) GetProblem() string {
+	if x != nil {
+		return x.Problem
+	}
+	return ""
+}
+
 type ReadRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Participant   string                 `protobuf:"bytes,1,opt,name=participant,proto3" json:"participant,omitempty"`
@@ -33,7 +145,7 @@ type ReadRequest struct {
 
 func (x *ReadRequest) Reset() {
 	*x = ReadRequest{}
-	mi := &file_coordinator_api_apipb_accounts_proto_msgTypes[0]
+	mi := &file_coordinator_api_apipb_accounts_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -45,7 +157,7 @@ func (x *ReadRequest) String() string {
 func (*ReadRequest) ProtoMessage() {}
 
 func (x *ReadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordinator_api_apipb_accounts_proto_msgTypes[0]
+	mi := &file_coordinator_api_apipb_accounts_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -58,7 +170,7 @@ func (x *ReadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadRequest.ProtoReflect.Descriptor instead.
 func (*ReadRequest) Descriptor() ([]byte, []int) {
-	return file_coordinator_api_apipb_accounts_proto_rawDescGZIP(), []int{0}
+	return file_coordinator_api_apipb_accounts_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *ReadRequest) GetParticipant() string {
@@ -98,7 +210,7 @@ type ReadReply struct {
 
 func (x *ReadReply) Reset() {
 	*x = ReadReply{}
-	mi := &file_coordinator_api_apipb_accounts_proto_msgTypes[1]
+	mi := &file_coordinator_api_apipb_accounts_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -110,7 +222,7 @@ func (x *ReadReply) String() string {
 func (*ReadReply) ProtoMessage() {}
 
 func (x *ReadReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordinator_api_apipb_accounts_proto_msgTypes[1]
+	mi := &file_coordinator_api_apipb_accounts_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -123,7 +235,7 @@ func (x *ReadReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadReply.ProtoReflect.Descriptor instead.
 func (*ReadReply) Descriptor() ([]byte, []int) {
-	return file_coordinator_api_apipb_accounts_proto_rawDescGZIP(), []int{1}
+	return file_coordinator_api_apipb_accounts_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *ReadReply) GetValues() []*AccountValue {
@@ -152,7 +264,7 @@ type AccountValue struct {
 
 func (x *AccountValue) Reset() {
 	*x = AccountValue{}
-	mi := &file_coordinator_api_apipb_accounts_proto_msgTypes[2]
+	mi := &file_coordinator_api_apipb_accounts_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -164,7 +276,7 @@ func (x *AccountValue) String() string {
 func (*AccountValue) ProtoMessage() {}
 
 func (x *AccountValue) ProtoReflect() protoreflect.Message {
-	mi := &file_coordinator_api_apipb_accounts_proto_msgTypes[2]
+	mi := &file_coordinator_api_apipb_accounts_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -177,7 +289,7 @@ func (x *AccountValue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AccountValue.ProtoReflect.Descriptor instead.
 func (*AccountValue) Descriptor() ([]byte, []int) {
-	return file_coordinator_api_apipb_accounts_proto_rawDescGZIP(), []int{2}
+	return file_coordinator_api_apipb_accounts_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *AccountValue) GetAccount() string {
@@ -254,7 +366,14 @@ var File_coordinator_api_apipb_accounts_proto protoreflect.FileDescriptor
 
 const file_coordinator_api_apipb_accounts_proto_rawDesc = "" +
 	"\n" +
-	"$coordinator/api/apipb/accounts.proto\x12\vlockstep.v1\"\x90\x01\n" +
+	"$coordinator/api/apipb/accounts.proto\x12\vlockstep.v1\"N\n" +
+	"\x12CopyHistoryRequest\x12 \n" +
+	"\vparticipant\x18\x01 \x01(\tR\vparticipant\x12\x16\n" +
+	"\x06cursor\x18\x02 \x01(\fR\x06cursor\"\\\n" +
+	"\x10CopyHistoryReply\x12\x16\n" +
+	"\x06cursor\x18\x01 \x01(\fR\x06cursor\x12\x16\n" +
+	"\x06copied\x18\x02 \x01(\x03R\x06copied\x12\x18\n" +
+	"\aproblem\x18\x03 \x01(\tR\aproblem\"\x90\x01\n" +
 	"\vReadRequest\x12 \n" +
 	"\vparticipant\x18\x01 \x01(\tR\vparticipant\x12\x1a\n" +
 	"\baccounts\x18\x02 \x03(\tR\baccounts\x12!\n" +
@@ -275,7 +394,9 @@ const file_coordinator_api_apipb_accounts_proto_rawDesc = "" +
 	"\vprovisional\x18\n" +
 	" \x01(\bR\vprovisional2D\n" +
 	"\bAccounts\x128\n" +
-	"\x04Read\x12\x18.lockstep.v1.ReadRequest\x1a\x16.lockstep.v1.ReadReplyB7Z5github.com/lockstep-tx/lockstep/coordinator/api/apipbb\x06proto3"
+	"\x04Read\x12\x18.lockstep.v1.ReadRequest\x1a\x16.lockstep.v1.ReadReply2^\n" +
+	"\rHistoryTables\x12M\n" +
+	"\vCopyHistory\x12\x1f.lockstep.v1.CopyHistoryRequest\x1a\x1d.lockstep.v1.CopyHistoryReplyB7Z5github.com/lockstep-tx/lockstep/coordinator/api/apipbb\x06proto3"
 
 var (
 	file_coordinator_api_apipb_accounts_proto_rawDescOnce sync.Once
@@ -289,18 +410,22 @@ func file_coordinator_api_apipb_accounts_proto_rawDescGZIP() []byte {
 	return file_coordinator_api_apipb_accounts_proto_rawDescData
 }
 
-var file_coordinator_api_apipb_accounts_proto_msgTypes = make([]protoimpl.MessageInfo, 3)
+var file_coordinator_api_apipb_accounts_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
 var file_coordinator_api_apipb_accounts_proto_goTypes = []any{
-	(*ReadRequest)(nil),  // 0: lockstep.v1.ReadRequest
-	(*ReadReply)(nil),    // 1: lockstep.v1.ReadReply
-	(*AccountValue)(nil), // 2: lockstep.v1.AccountValue
+	(*CopyHistoryRequest)(nil), // 0: lockstep.v1.CopyHistoryRequest
+	(*CopyHistoryReply)(nil),   // 1: lockstep.v1.CopyHistoryReply
+	(*ReadRequest)(nil),        // 2: lockstep.v1.ReadRequest
+	(*ReadReply)(nil),          // 3: lockstep.v1.ReadReply
+	(*AccountValue)(nil),       // 4: lockstep.v1.AccountValue
 }
 var file_coordinator_api_apipb_accounts_proto_depIdxs = []int32{
-	2, // 0: lockstep.v1.ReadReply.values:type_name -> lockstep.v1.AccountValue
-	0, // 1: lockstep.v1.Accounts.Read:input_type -> lockstep.v1.ReadRequest
-	1, // 2: lockstep.v1.Accounts.Read:output_type -> lockstep.v1.ReadReply
-	2, // [2:3] is the sub-list for method output_type
-	1, // [1:2] is the sub-list for method input_type
+	4, // 0: lockstep.v1.ReadReply.values:type_name -> lockstep.v1.AccountValue
+	2, // 1: lockstep.v1.Accounts.Read:input_type -> lockstep.v1.ReadRequest
+	0, // 2: lockstep.v1.HistoryTables.CopyHistory:input_type -> lockstep.v1.CopyHistoryRequest
+	3, // 3: lockstep.v1.Accounts.Read:output_type -> lockstep.v1.ReadReply
+	1, // 4: lockstep.v1.HistoryTables.CopyHistory:output_type -> lockstep.v1.CopyHistoryReply
+	3, // [3:5] is the sub-list for method output_type
+	1, // [1:3] is the sub-list for method input_type
 	1, // [1:1] is the sub-list for extension type_name
 	1, // [1:1] is the sub-list for extension extendee
 	0, // [0:1] is the sub-list for field type_name
@@ -317,9 +442,9 @@ func file_coordinator_api_apipb_accounts_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_coordinator_api_apipb_accounts_proto_rawDesc), len(file_coordinator_api_apipb_accounts_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   3,
+			NumMessages:   5,
 			NumExtensions: 0,
-			NumServices:   1,
+			NumServices:   2,
 		},
 		GoTypes:           file_coordinator_api_apipb_accounts_proto_goTypes,
 		DependencyIndexes: file_coordinator_api_apipb_accounts_proto_depIdxs,

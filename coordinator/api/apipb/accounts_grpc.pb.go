@@ -127,3 +127,111 @@ var Accounts_ServiceDesc = grpc.ServiceDesc{
 	Streams:  []grpc.StreamDesc{},
 	Metadata: "coordinator/api/apipb/accounts.proto",
 }
+
+const (
+	HistoryTables_CopyHistory_FullMethodName = "/lockstep.v1.HistoryTables/CopyHistory"
+)
+
+// HistoryTablesClient is the client API for HistoryTables service.
+//
+// For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
+//
+// HistoryTables serves the sidecar's adoption. Applications do not call it.
+type HistoryTablesClient interface {
+	// CopyHistory copies one page of this region's history rows to the regions that lack them. It is safe to repeat.
+	CopyHistory(ctx context.Context, in *CopyHistoryRequest, opts ...grpc.CallOption) (*CopyHistoryReply, error)
+}
+
+type historyTablesClient struct {
+	cc grpc.ClientConnInterface
+}
+
+func NewHistoryTablesClient(cc grpc.ClientConnInterface) HistoryTablesClient {
+	return &historyTablesClient{cc}
+}
+
+func (c *historyTablesClient) CopyHistory(ctx context.Context, in *CopyHistoryRequest, opts ...grpc.CallOption) (*CopyHistoryReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(CopyHistoryReply)
+	err := c.cc.Invoke(ctx, HistoryTables_CopyHistory_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+// HistoryTablesServer is the server API for HistoryTables service.
+// All implementations must embed UnimplementedHistoryTablesServer
+// for forward compatibility.
+//
+// HistoryTables serves the sidecar's adoption. Applications do not call it.
+type HistoryTablesServer interface {
+	// CopyHistory copies one page of this region's history rows to the regions that lack them. It is safe to repeat.
+	CopyHistory(context.Context, *CopyHistoryRequest) (*CopyHistoryReply, error)
+	mustEmbedUnimplementedHistoryTablesServer()
+}
+
+// UnimplementedHistoryTablesServer must be embedded to have
+// forward compatible implementations.
+//
+// NOTE: this should be embedded by value instead of pointer to avoid a nil
+// pointer dereference when methods are called.
+type UnimplementedHistoryTablesServer struct{}
+
+func (UnimplementedHistoryTablesServer) CopyHistory(context.Context, *CopyHistoryRequest) (*CopyHistoryReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method CopyHistory not implemented")
+}
+func (UnimplementedHistoryTablesServer) mustEmbedUnimplementedHistoryTablesServer() {}
+func (UnimplementedHistoryTablesServer) testEmbeddedByValue()                       {}
+
+// UnsafeHistoryTablesServer may be embedded to opt out of forward compatibility for this service.
+// Use of this interface is not recommended, as added methods to HistoryTablesServer will
+// result in compilation errors.
+type UnsafeHistoryTablesServer interface {
+	mustEmbedUnimplementedHistoryTablesServer()
+}
+
+func RegisterHistoryTablesServer(s grpc.ServiceRegistrar, srv HistoryTablesServer) {
+	// If the following call panics, it indicates UnimplementedHistoryTablesServer was
+	// embedded by pointer and is nil.  This will cause panics if an
+	// unimplemented method is ever invoked, so we test this at initialization
+	// time to prevent it from happening at runtime later due to I/O.
+	if t, ok := srv.(interface{ testEmbeddedByValue() }); ok {
+		t.testEmbeddedByValue()
+	}
+	s.RegisterService(&HistoryTables_ServiceDesc, srv)
+}
+
+func _HistoryTables_CopyHistory_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CopyHistoryRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(HistoryTablesServer).CopyHistory(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: HistoryTables_CopyHistory_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(HistoryTablesServer).CopyHistory(ctx, req.(*CopyHistoryRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+// HistoryTables_ServiceDesc is the grpc.ServiceDesc for HistoryTables service.
+// It's only intended for direct use with grpc.RegisterService,
+// and not to be introspected or modified (even as a copy)
+var HistoryTables_ServiceDesc = grpc.ServiceDesc{
+	ServiceName: "lockstep.v1.HistoryTables",
+	HandlerType: (*HistoryTablesServer)(nil),
+	Methods: []grpc.MethodDesc{
+		{
+			MethodName: "CopyHistory",
+			Handler:    _HistoryTables_CopyHistory_Handler,
+		},
+	},
+	Streams:  []grpc.StreamDesc{},
+	Metadata: "coordinator/api/apipb/accounts.proto",
+}

@@ -17,3 +17,8 @@ func (c *Client) Read(ctx context.Context, request *ReadRequest) ([]*AccountValu
 	reply, err := apipb.NewAccountsClient(c.conn).Read(ctx, request)
 	return reply.GetValues(), err
 }
+
+// CopyHistory is for the sidecar's adoption.
+func (c *Client) CopyHistory(ctx context.Context, request *apipb.CopyHistoryRequest) (*apipb.CopyHistoryReply, error) {
+	return apipb.NewHistoryTablesClient(c.conn).CopyHistory(ctx, request)
+}

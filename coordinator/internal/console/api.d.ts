@@ -409,6 +409,7 @@ interface ApiFinding {
   failed?: number;
   unproven?: boolean;
   blocked_by?: string;
+  history_table?: string;
   decision?: ReconcileDecision;
   rest?: string;
   of?: ReconcileSpan;
@@ -1040,6 +1041,7 @@ interface ReconcileFinding {
   failed?: number;
   unproven?: boolean;
   blocked_by?: string;
+  history_table?: string;
   decision?: ReconcileDecision;
   rest?: string;
   of?: ReconcileSpan;

@@ -50,6 +50,9 @@ func (s Membership) CatchUp(ctx context.Context, a Actor, region string, wait ti
 	if err := s.checkLostTransactions(ctx, a, region, progress); err != nil {
 		return err
 	}
+	if err := s.copyHistoryTables(ctx, region, progress); err != nil {
+		return err
+	}
 	progress("comparing the accounts of " + region + " with the other regions")
 	req := DefaultScanRequest()
 	req.SinceMillis = (10 * time.Second).Milliseconds() // Accounts are compared in full, whatever the window.

@@ -32,6 +32,8 @@ type ScanRequest struct {
 	Incremental bool `json:"incremental,omitempty"`
 	// fitRetention shortens the window to what the journals keep. It is for callers whose user cannot choose one.
 	fitRetention bool
+	// skipHistoryTables is for a scan that only judges whether a region may serve.
+	skipHistoryTables bool
 }
 
 // DefaultScanRequest returns a scan of the last hour.
@@ -135,6 +137,7 @@ func (s Drift) Scan(ctx context.Context, a Actor, req ScanRequest) (*Scan, error
 	}
 	r.Concurrent = true
 	r.Incremental = req.Incremental
+	r.SkipHistoryTables = req.skipHistoryTables
 	if req.fitRetention {
 		kept := s.journalRetention(ctx)
 		r.JournalsReach, req.SinceMillis = reach(kept.records), kept.fit(req.SinceMillis)
@@ -161,9 +164,10 @@ func (s Drift) Findings(ctx context.Context, all bool) ([]reconcile.Finding, err
 	return append([]reconcile.Finding{}, slices.DeleteFunc(list, func(f reconcile.Finding) bool { return !all && !f.Stands() })...), err
 }
 
-// differences leaves out the findings about what can never be compared. They stay in the status, but no recovery or pause could resolve them.
+// differences leaves out the findings about what can never be compared, and about history tables.
+// They stay in the status, but no recovery or pause could resolve them.
 func differences(findings []reconcile.Finding) []reconcile.Finding {
-	return slices.DeleteFunc(findings, func(f reconcile.Finding) bool { return f.Class == reconcile.NotCompared })
+	return slices.DeleteFunc(findings, func(f reconcile.Finding) bool { return f.Class == reconcile.NotCompared || f.HistoryTable != "" })
 }
 
 // FindFinding returns the finding with an id.

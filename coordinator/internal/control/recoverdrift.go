@@ -19,7 +19,7 @@ const compareRounds = 4
 // compare passes after a complete scan that leaves no finding, except about accounts that an automatic rejoin has blocked.
 // It repairs only the findings that repairable selects, and accepts nothing.
 func (r *RecoveryRun) compare(ctx context.Context, req ScanRequest) error {
-	req.ExcludeParticipant, req.fitRetention = r.req.ExcludeParticipant, true
+	req.ExcludeParticipant, req.fitRetention, req.skipHistoryTables = r.req.ExcludeParticipant, true, true
 	for round := 1; ; round++ {
 		scan, err := r.s.drift.Scan(ctx, r.actor, req)
 		if err != nil {

@@ -167,13 +167,26 @@ func (r *recovery) copyFrom(ctx context.Context, database *registry.Participant,
 		}
 	}
 	c := history.CatchUp{SourceRegion: source, Source: at(source), Target: at(r.Region)}
+	hasTables := true
 	for _, endpoint := range []history.Endpoint{c.Source, c.Target} {
 		for counted := (history.Progress{More: true}); counted.More; {
 			var err error
 			if counted, err = history.Ask[history.Progress](ctx, endpoint, history.DoEnable, history.Enabling{ReplaceRows: database.ReplacesRows}); err != nil {
 				return err
 			}
+			hasTables = hasTables && counted.HasTables
 		}
+	}
+	// The first copy precedes the postings, whose own rows would get the defaults of now. The second has the rows that were
+	// compacted meanwhile, and those whose accounts' rows were missing.
+	copyTables := func() error {
+		if !hasTables {
+			return nil
+		}
+		return r.copyHistoryTables(ctx, history.Tables{Source: c.Source, Target: c.Target, IncludesPending: true})
+	}
+	if err := copyTables(); err != nil {
+		return err
 	}
 	blocked, err := c.Restore(ctx, allSlots(), r.report)
 	for _, account := range slices.Sorted(maps.Keys(blocked)) {
@@ -182,7 +195,26 @@ func (r *recovery) copyFrom(ctx context.Context, database *registry.Participant,
 	if err != nil {
 		return err
 	}
+	if err := copyTables(); err != nil {
+		return err
+	}
 	return r.copyDamageBlocks(ctx, database, source)
+}
+
+// copyHistoryTables passes the rows that the database rejects. They keep no account from working, and drift scans report them.
+func (r *recovery) copyHistoryTables(ctx context.Context, tables history.Tables) error {
+	pages, copied := 0, 0
+	err := tables.CopyAll(ctx, func(page history.RowPage) {
+		pages, copied = pages+1, copied+page.Copied
+		r.report(fmt.Sprintf("compared %d pages of history rows, and copied %d rows", pages, copied))
+		if page.Problem != "" {
+			r.Log.Warn("a history table is incomplete after the recovery", "table", page.Table, "cause", page.Problem)
+		}
+	})
+	if err != nil {
+		return fmt.Errorf("copy the history tables: %w", err)
+	}
+	return nil
 }
 
 // copyDamageBlocks keeps the copy of a damaged account from serving, or from passing for a second opinion.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
+	"github.com/lockstep-tx/lockstep/region/history"
 )
 
 // Table is the team's table. S is the state of an account.
@@ -34,6 +35,17 @@ type Rows interface {
 	PostedNeedsRow() bool
 	// Answer serves the names in a coordinator's Read that are questions to the table, and not accounts.
 	Answer(ctx context.Context, names []string) (map[string]json.RawMessage, error)
+}
+
+// HistoryTables is a Table with tables that its postings append to. It serves the actions of history.Tables.
+type HistoryTables interface {
+	// HasHistoryTables reports whether any table is copied and compared.
+	HasHistoryTables() bool
+	ListHistoryRows(ctx context.Context, from history.RowCursor) (history.RowList, error)
+	// HistoryRowStates leaves IsPosted to its caller.
+	HistoryRowStates(ctx context.Context, tx *sql.Tx, query history.RowQuery) (history.RowStates, error)
+	ReadHistoryRows(ctx context.Context, query history.RowQuery) (history.Rows, error)
+	WriteHistoryRows(ctx context.Context, rows history.Rows) (rejection string, _ error)
 }
 
 // Change is a row to write.

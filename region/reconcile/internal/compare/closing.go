@@ -145,6 +145,9 @@ func (r *Scanner) overNow(ctx context.Context, f *findings.Finding) bool {
 		return r.hasBeenPosted(ctx, f) || r.hasBeenRemoved(ctx, f)
 	case findings.Invariant:
 		violated, checked := r.looked.faulty[everywhere(f.Participant)]
+		if f.HistoryTable != "" {
+			violated, checked = r.looked.faulty[historyOf(f.Participant)]
+		}
 		return checked && f.FoundMillis < r.looked.begun && !violated[f.Account]
 	case findings.PhantomHold, findings.TxMissing:
 		return f.Participant == "" && r.recordsAgree(ctx, f)

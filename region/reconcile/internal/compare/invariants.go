@@ -51,6 +51,9 @@ func (s *stateScan) invariants(ctx context.Context, scanned []string) {
 		if err := s.checkInvariants(ctx, regions); err != nil {
 			s.rep.Skip("invariants of %s: %v", s.name, err)
 		}
+		if err := s.compareHistoryTables(ctx, regions); err != nil {
+			s.rep.Skip("history tables of %s: %v", s.name, err)
+		}
 	}
 }
 

@@ -32,6 +32,9 @@ type Scanner struct {
 	// Compared has, by region, the gids that a watch's latest windows have found in the journal. It may be nil.
 	Compared map[string]*RecentGids
 	looked   looked
+
+	// SkipHistoryTables leaves out the sidecars' history tables, which may be large.
+	SkipHistoryTables bool
 }
 
 // Fork returns a scanner with the same settings, for a separate scan that ends at a time.

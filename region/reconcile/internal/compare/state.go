@@ -26,6 +26,7 @@ import (
 // audit is a participant's answer to GET /lockstep/audit.
 type audit struct {
 	Invariants            bool
+	HistoryTables         bool `json:"history_tables"`
 	Fences                []fenceRow
 	Malformed, Unassigned []messages.BranchKey
 	DamagedReleases       []struct{ Slot, Epoch int64 } `json:"damaged_releases"`

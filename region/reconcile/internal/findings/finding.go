@@ -124,6 +124,8 @@ type Finding struct {
 	Unproven bool `json:"unproven,omitempty"`
 	// BlockedBy is set if the account is equal in all regions but still blocked. An older release's finding lacks it.
 	BlockedBy BlockKind `json:"blocked_by,omitempty"`
+	// HistoryTable names the sidecar's table whose rows are missing. No balance depends on it, so the finding stops nothing.
+	HistoryTable string `json:"history_table,omitempty"`
 	// Decision is a person's, of a finding that was quarantined.
 	Decision *Decision `json:"decision,omitempty"`
 	// Rest: it stands for findings of its class at its participant that are not listed, for there are too many: open, for those that have
