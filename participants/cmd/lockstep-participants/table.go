@@ -6,21 +6,24 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"os"
 	"strings"
 
+	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/internal/sidecar"
 	"github.com/lockstep-tx/lockstep/participants/sqldb"
 )
 
 type tableCmd struct {
 	Draft tableDraftCmd `cmd:"" help:"Print a draft of the sidecar's file for an existing table."`
-	Check tableCheckCmd `cmd:"" help:"Check the sidecar's file against the table, its rows and the open holds. Changes nothing. Exits with 1 if it finds an error or an obstacle."`
+	Check tableCheckCmd `cmd:"" help:"Check the sidecar's file against the table, its rows and the open holds, and try each branch. Run it as the sidecar's database user. Commits nothing. Exits with 1 if it finds an error or an obstacle."`
 	Guard tableGuardCmd `cmd:"" help:"Install or update the triggers that reject direct changes to the listed columns."`
 }
 
 type tableDatabase struct {
-	DB string `name:"db" help:"One region's database: postgres://USER:PASSWORD@HOST:PORT/NAME, mysql://…, or sqlite:FILE." required:"" env:"LOCKSTEP_PARTICIPANTS_DB"`
+	DB     string     `name:"db" help:"One region's database: postgres://USER:PASSWORD@HOST:PORT/NAME, mysql://…, or sqlite:FILE." required:"" env:"LOCKSTEP_PARTICIPANTS_DB"`
+	DBFile dbFileFlag `embed:""`
 }
 
 func (f tableDatabase) use(ctx context.Context, work func(*sql.DB, sqldb.Dialect) error) error {
@@ -50,13 +53,19 @@ func (f tableFile) use(ctx context.Context, work func(*sidecar.Config, *sql.DB, 
 }
 
 type tableDraftCmd struct {
-	Database tableDatabase `embed:""`
-	Table    string        `help:"The table, as NAME or SCHEMA.NAME." required:""`
-	Counters []string      `help:"The columns to which branches add, with the balance first. By default they are guessed." placeholder:"COLUMN"`
+	Database   tableDatabase `embed:""`
+	Table      string        `help:"The table, as NAME or SCHEMA.NAME." required:""`
+	Counters   []string      `help:"The columns to which branches add, with the balance first. Required unless one column is clearly the balance." placeholder:"COLUMN" xor:"counters"`
+	NoCounters bool          `help:"The table has no amounts, so its branch replaces a value." xor:"counters"`
 }
 
 // Run prints the draft.
 func (c *tableDraftCmd) Run(ctx context.Context, out io.Writer) error {
+	if c.NoCounters {
+		c.Counters = []string{}
+	} else if len(c.Counters) == 0 {
+		c.Counters = nil
+	}
 	return c.Database.use(ctx, func(db *sql.DB, d sqldb.Dialect) error {
 		text, err := sidecar.Draft(ctx, db, d, c.Table, c.Counters)
 		if err == nil {
@@ -91,30 +100,26 @@ func (c *tableCheckCmd) Run(ctx context.Context, out io.Writer) error {
 }
 
 type tableGuardCmd struct {
-	File   tableFile `embed:""`
-	Remove bool      `help:"Remove the guard, as a migration of a listed column requires."`
-	Print  bool      `help:"Print the statements that this database needs, one on each line, instead of running them."`
+	File        tableFile `embed:""`
+	Remove      bool      `help:"Remove the guard, as a migration of a listed column requires."`
+	Print       bool      `help:"Print the statements that this database needs, one on each line, instead of running them. For MySQL they are a script for its client, with DELIMITER lines."`
+	NoDelimiter bool      `help:"With --print: leave out MySQL's DELIMITER lines, for a tool that sends each line to the server."`
 }
 
 // Run reads the triggers again before it reports success.
-func (c *tableGuardCmd) Run(ctx context.Context, out io.Writer) error {
+func (c *tableGuardCmd) Run(ctx context.Context, out io.Writer, log *slog.Logger) error {
 	return c.File.use(ctx, func(config *sidecar.Config, db *sql.DB, d sqldb.Dialect) error {
 		statements, err := sidecar.GuardStatements(ctx, config, db, d, c.Remove)
 		if err != nil {
 			return err
 		}
-		for _, statement := range statements {
-			if c.Print {
-				_, err = fmt.Fprintln(out, statement+";")
-			} else {
-				_, err = db.ExecContext(ctx, statement)
-			}
-			if err != nil {
-				return fmt.Errorf("%.60s…: %w; the command is safe to repeat", statement, err)
-			}
-		}
 		if c.Print {
-			return nil
+			return c.print(out, log, d, statements)
+		}
+		for _, statement := range statements {
+			if _, err := db.ExecContext(ctx, statement); err != nil {
+				return fmt.Errorf("%.60s…: %w; the command is safe to repeat", statement, sidecar.ExplainTriggerError(err))
+			}
 		}
 		if left, err := sidecar.GuardStatements(ctx, config, db, d, c.Remove); err != nil || len(left) > 0 {
 			return errors.Join(errors.New("the triggers could not be verified; repeat the command"), err)
@@ -126,4 +131,17 @@ func (c *tableGuardCmd) Run(ctx context.Context, out io.Writer) error {
 		_, err = fmt.Fprintf(out, "table %q %s in this database\n", config.Table, result)
 		return err
 	})
+}
+
+func (c *tableGuardCmd) print(out io.Writer, log *slog.Logger, d sqldb.Dialect, statements []string) error {
+	if len(statements) == 0 {
+		return nil
+	}
+	script := strings.Join(statements, ";\n") + ";\n"
+	if d.Dialect == barrier.MySQL && !c.NoDelimiter && !c.Remove { // A trigger's body has a semicolon.
+		log.Warn("the script has DELIMITER lines for the mysql client; pass --no-delimiter if your tool sends each line to the server")
+		script = "DELIMITER //\n" + strings.Join(statements, " //\n") + " //\nDELIMITER ;\n"
+	}
+	_, err := io.WriteString(out, script)
+	return err
 }

@@ -2,12 +2,15 @@ package main
 
 import (
 	"bytes"
+	"errors"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 
+	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/sqldb"
 )
 
@@ -41,6 +44,38 @@ func TestATableIsDraftedCheckedAndGuarded(t *testing.T) {
 		table(0, step.want, "guard", "--config", file, step.flag)
 		if _, err := db.Exec("UPDATE cards SET balance = balance + 1"); (err != nil) != step.isGuarded {
 			t.Errorf("an update after %s: %v", step.flag, err)
+		}
+	}
+}
+
+func TestADatabaseIsNamedInAFile(t *testing.T) {
+	dir := t.TempDir()
+	address, file, empty := "sqlite:"+filepath.Join(dir, "db"), filepath.Join(dir, "url"), filepath.Join(dir, "empty")
+	db, _, err := sqldb.Open(t.Context(), address)
+	noError(t, err)
+	_, err = db.Exec("CREATE TABLE users (id text PRIMARY KEY, team text)")
+	noError(t, errors.Join(err, db.Close(), os.WriteFile(file, []byte(address+"\n"), 0o600), os.WriteFile(empty, nil, 0o600)))
+	draft := []string{"table", "draft", "--table", "users", "--no-counters"}
+	for want, args := range map[string][]string{
+		"replace: {team:":             slices.Concat(draft, []string{"--db-file", file}),
+		"either --db or --db-file":    slices.Concat(draft, []string{"--db-file", file, "--db", address}),
+		"give --db-file only once":    slices.Concat(draft, []string{"--db-file", file, "--db-file", file}),
+		"must have one line of UTF-8": slices.Concat(draft, []string{"--db-file", empty}),
+		"up to date":                  {"migrate", "wallet", "--db-file", file},
+	} {
+		var out bytes.Buffer
+		if run(t.Context(), args, &out, &out); !strings.Contains(out.String(), want) {
+			t.Errorf("%v printed %s, want %q", args, &out, want)
+		}
+	}
+}
+
+func TestMySQLsGuardIsPrintedForItsClient(t *testing.T) {
+	for want, command := range map[string]tableGuardCmd{"DELIMITER //\nA; B //\nC //\nDELIMITER ;\n": {}, "A; B;\nC;\n": {NoDelimiter: true}} {
+		var out bytes.Buffer
+		noError(t, command.print(&out, slog.New(slog.DiscardHandler), sqldb.Dialect{Dialect: barrier.MySQL}, []string{"A; B", "C"}))
+		if out.String() != want {
+			t.Errorf("got %q, want %q", &out, want)
 		}
 	}
 }

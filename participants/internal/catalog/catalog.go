@@ -26,6 +26,12 @@ type Table struct {
 	Checks       []Check
 	ForeignKeys  []*ForeignKey
 	Triggers     []string
+	// Definers has, by name, the MySQL user as whom a trigger runs, unless that is the current one.
+	Definers map[string]string
+	// Interceptors names the PostgreSQL triggers and rules that can skip a write, including those of partitions.
+	Interceptors []string
+	// RowSecurity means that policies limit the rows which the current user can read and change.
+	RowSecurity bool
 	// Unsafe says why a commit to the table is not atomic or not durable, or is empty.
 	Unsafe string
 }
@@ -107,6 +113,7 @@ func Read(ctx context.Context, db *sql.DB, d barrier.Dialect, name string) (*Tab
 }
 
 func read(ctx context.Context, db *sql.DB, t *Table) (*Table, error) {
+	t.Definers = map[string]string{}
 	r := reader{Table: t, db: barrier.Reading(db)}
 	switch t.Dialect {
 	case barrier.PostgreSQL:
@@ -213,10 +220,11 @@ func (r *reader) addUniques(rows []row) {
 }
 
 // addForeignKeys takes one row for each column of a key, in order, with the values name, col, parent_schema, parent and parent_col.
+// The value id tells apart the keys of different partitions that share a name.
 func (r *reader) addForeignKeys(rows []row) {
 	var key *ForeignKey
-	for _, part := range rows {
-		if key == nil || key.Name != part["name"] {
+	for i, part := range rows {
+		if key == nil || key.Name != part["name"] || rows[i-1]["id"] != part["id"] {
 			key = &ForeignKey{Name: part["name"], Parent: Qualify(r.Dialect, part["parent_schema"], part["parent"])}
 			r.ForeignKeys = append(r.ForeignKeys, key)
 		}
@@ -228,6 +236,9 @@ func (r *reader) addForeignKeys(rows []row) {
 func (r *reader) addTriggers(rows []row) {
 	for _, trigger := range rows {
 		r.Triggers = append(r.Triggers, trigger["name"])
+		if definer := trigger["other_definer"]; definer != "" {
+			r.Definers[trigger["name"]] = definer
+		}
 	}
 }
 

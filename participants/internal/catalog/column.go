@@ -52,7 +52,9 @@ type Column struct {
 	Default sql.NullString
 	// The database numbers a Serial column, derives a Computed one from others, and sets a Stamped one at each update.
 	Serial, Computed, Stamped bool
-	// expression gives a Computed column its value.
+	// DeniedSequence names a PostgreSQL sequence that the default needs, and that the current user may not use.
+	DeniedSequence string
+	// expression gives a Computed column its value. For the others it is the default.
 	expression string
 }
 
@@ -71,6 +73,12 @@ var (
 
 // IgnoresCase reports whether the collation does.
 func (c *Column) IgnoresCase() bool { return strings.HasSuffix(c.Collation, "_ci") }
+
+// HasVaryingDefault reports whether the database computes the value for a new row that leaves the column out.
+func (c *Column) HasVaryingDefault() bool {
+	isNull := strings.EqualFold(firstWord.FindString(strings.ToLower(c.expression)), "null")
+	return c.Serial || c.HasDefault && !c.Computed && !c.Default.Valid && !isNull
+}
 
 // classify derives the class and the limits from Type.
 func (c *Column) classify(d barrier.Dialect) {

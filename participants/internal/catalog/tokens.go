@@ -19,6 +19,9 @@ var tokenPatterns = map[barrier.Dialect]*regexp.Regexp{
 	barrier.SQLite:     regexp.MustCompile(`'(?:[^']|'')*'|\[[^\]]*\]|` + commonTokens),
 }
 
+// sessionValue matches the functions that SQL spells without parentheses.
+var sessionValue = regexp.MustCompile(`(?i)^(current_\w+|localtime(stamp)?|(session_|system_)?user)$`)
+
 type tokens []string
 
 // tokenize leaves out comments and PostgreSQL's casts.
@@ -99,7 +102,7 @@ func stringsIn(d barrier.Dialect, text string) (found []string) {
 // literal returns the value of a constant expression.
 func (t *Table) literal(expression string) sql.NullString {
 	switch all := tokenize(t.Dialect, expression).bare(); {
-	case len(all) == 1 && !all.is(0, "null"):
+	case len(all) == 1 && !all.is(0, "null") && !sessionValue.MatchString(all[0]):
 		return sql.NullString{String: unquote(all[0]), Valid: true}
 	case len(all) == 2 && all.is(0, "-"):
 		return sql.NullString{String: "-" + all[1], Valid: true}

@@ -138,7 +138,7 @@ func (s *Sidecar) open(r *http.Request) (any, error) {
 	return nil, err
 }
 
-// opening reads the row of a new account. A column that is left out is 0, empty or NULL.
+// opening reads the row of a new account. A column that is left out is 0, empty or NULL, unless the file has use_defaults.
 func (l *layout) opening(in *reader, row any) (s state) {
 	given := as[map[string]any](in, "row", row, "an object")
 	for _, name := range slices.Sorted(maps.Keys(given)) {
@@ -158,6 +158,9 @@ func (l *layout) opening(in *reader, row any) (s state) {
 			in.fail(fmt.Errorf("%s: %s is too large for the column's type", key, col.format(n)))
 		}
 		s.markAdopted(col)
+	}
+	if l.UseDefaults {
+		l.addDefaults(in, &s, given)
 	}
 	if in.err() != nil {
 		return s

@@ -16,13 +16,18 @@ import (
 	"github.com/lockstep-tx/lockstep/participants/sqldb"
 )
 
-// This file checks the sidecar's file against the rows, the records and the open holds. It writes nothing.
+// This file checks the sidecar's file against the rows, the records and the open holds. It commits nothing.
 
-// Check is the check of the sidecar's start, and also reads every row and entry.
+// Check is the check of the sidecar's start. It also reads every row and entry, and tries each branch.
 func Check(ctx context.Context, c *Config, db *sql.DB, d sqldb.Dialect) (Findings, error) {
 	l, err := checkedLayout(ctx, c, db, d, true)
 	if err != nil {
 		return nil, err
+	}
+	if l.isUsable {
+		if err := errors.Join(l.checkHistoryKeys(ctx, db), rehearsal{l, db}.run(ctx)); err != nil {
+			return nil, err
+		}
 	}
 	slices.SortStableFunc(l.findings, func(a, b Finding) int { return cmp.Compare(b.Severity, a.Severity) })
 	return l.findings, nil
@@ -56,14 +61,17 @@ func checkedLayout(ctx context.Context, c *Config, db *sql.DB, d sqldb.Dialect, 
 	if err := check.unvalidated(ctx); err != nil {
 		return nil, err
 	}
+	if err := errors.Join(check.privileges(ctx), check.rows(ctx)); err != nil {
+		return nil, err
+	}
 	isInUse, err := l.hasAccounts(ctx, db)
 	switch {
 	case err != nil:
 		return nil, err
 	case isInUse:
-		return l, errors.Join(check.rows(ctx), check.accounts(ctx), check.holds(ctx), check.postings(ctx))
+		return l, errors.Join(check.accounts(ctx), check.holds(ctx), check.postings(ctx))
 	}
-	return l, errors.Join(check.rows(ctx), check.otherNames(ctx))
+	return l, check.otherNames(ctx)
 }
 
 func (l *layout) hasAccounts(ctx context.Context, db *sql.DB) (found bool, _ error) {

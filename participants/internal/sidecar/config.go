@@ -50,6 +50,12 @@ type Config struct {
 	// AllowNullFields lets a plan's top-level fields be null. AllowUnregisteredTries lets a client try a branch before it registers it.
 	AllowNullFields        bool `yaml:"allow_null_fields"`
 	AllowUnregisteredTries bool `yaml:"allow_unregistered_tries"`
+	// AllowRowSecurity states that the tables' policies admit every row for the sidecar's user.
+	AllowRowSecurity bool `yaml:"allow_row_security"`
+	// UseDefaults gives a new row the table's defaults for the columns that its request leaves out.
+	UseDefaults bool `yaml:"use_defaults"`
+	// RegionalHistory names the history tables that are neither copied nor compared.
+	RegionalHistory []string `yaml:"regional_history"`
 
 	// order has the names of Columns as the file lists them, and columns their completed definitions.
 	order         []string
@@ -214,9 +220,14 @@ func (c *Config) checkHistory() (err error) {
 		}
 		for _, name := range slices.Sorted(maps.Keys(c.History[table])) {
 			err = errors.Join(err, claim("history."+table, name, taken))
-			if kind := c.History[table][name]; kind != integerType && kind != decimalType && kind != textType {
-				err = errors.Join(err, fmt.Errorf("history.%s.%s: %q must be integer, decimal or text", table, name, kind))
+			if kind := c.History[table][name]; !slices.Contains([]string{integerType, decimalType, textType, timestampType}, kind) {
+				err = errors.Join(err, fmt.Errorf("history.%s.%s: %q must be integer, decimal, text or timestamp", table, name, kind))
 			}
+		}
+	}
+	for _, table := range c.RegionalHistory {
+		if _, isListed := c.History[table]; !isListed {
+			err = errors.Join(err, fmt.Errorf("regional_history: the file lists no table %.80q under history", table))
 		}
 	}
 	return err

@@ -23,7 +23,7 @@ func TestTheCheckNamesEachObstacleAndItsRemedy(t *testing.T) {
 		d := newDatabase(t, create, parentRows...)
 		for _, c := range []struct{ cards, log, want string }{
 			{", CHECK (balance + held >= -5 AND 0 <= held)", keyed, ""},
-			{"", "id SERIAL, UNIQUE (branch_id, gid)", ""},
+			{"", "id SERIAL, UNIQUE (branch_id, gid)", `^warning: each region computes its own \["id"\].*$`},
 			{", CONSTRAINT cap CHECK (balance <= 150)", keyed, `^error: the constraint "cap".* the bound max: 150`},
 			{", CHECK (balance > 0)", keyed, "^error: .* the bound min: 1"},
 			{", CHECK (held <= balance)", keyed, `^error: .*"held" the bound max: balance`},

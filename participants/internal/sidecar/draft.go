@@ -23,7 +23,13 @@ var (
 	referenceName = regexp.MustCompile(`(?i:(^|_)(id|status|state|kind|type)$|^.id$)|[a-z]I[dD]$`)
 	stampName     = regexp.MustCompile(`(?i)update|modif|changed|touched|edited`)
 	versionName   = regexp.MustCompile(`(?i)^(lock_?|row_?)?version$`)
-	balanceName   = regexp.MustCompile(`(?i)balance|money|qty|quantity|on_?hand|points`)
+	attributeName = regexp.MustCompile(`(?i:(^|_)(time|at|date)$|price)|[a-z](Time|At|Date)$`)
+	// balanceNames are ordered from the most certain.
+	balanceNames = []*regexp.Regexp{
+		regexp.MustCompile(`(?i)^(balance|money|qty|quantity|on_?hand|points)$`),
+		regexp.MustCompile(`(?i)balance|money|qty|quantity|on_?hand|points`),
+		regexp.MustCompile(`(?i)^(stock|quota|credits?|amount|coins|funds)$`),
+	}
 )
 
 // draftScale guesses the scale of a decimal column that declares none.
@@ -36,7 +42,7 @@ func draftScale(c *catalog.Column) int {
 }
 
 // Draft returns a file that replicates every column of a table, with a debit and a credit of its first counter.
-// If no counters are named, it takes the exact numbers that do not look like references.
+// If counters is nil, it takes the exact numbers that do not look like references, provided that one of them is clearly the balance.
 func Draft(ctx context.Context, db *sql.DB, d sqldb.Dialect, name string, counters []string) ([]byte, error) {
 	t, err := catalog.Read(ctx, db, d.Dialect, name)
 	if err != nil {
@@ -52,7 +58,7 @@ func Draft(ctx context.Context, db *sql.DB, d sqldb.Dialect, name string, counte
 	if len(c.ID) == 1 && looksGenerated(t.Column(c.ID[0])) {
 		c.IDs = idsBySidecar
 	}
-	if len(counters) == 0 {
+	if counters == nil {
 		if counters, err = guessCounters(ctx, db, t); err != nil {
 			return nil, err
 		}
@@ -97,22 +103,41 @@ func isIndexed(t *catalog.Table, name string) bool {
 func isFlag(c *catalog.Column) bool { return strings.HasPrefix(strings.ToLower(c.Type), "tinyint(1)") }
 
 func guessCounters(ctx context.Context, db *sql.DB, t *catalog.Table) ([]string, error) {
-	var balances, others []string
+	var counters, numbers []string
 	for _, c := range t.Columns {
 		isReference := referenceName.MatchString(c.Name) || slices.ContainsFunc(t.ForeignKeys, func(key *catalog.ForeignKey) bool { return slices.Contains(key.Columns, c.Name) })
 		if c.Class != catalog.Integer && c.Class != catalog.Decimal || isFlag(c) || c.Computed || isReference || versionName.MatchString(c.Name) || isIndexed(t, c.Name) {
 			continue
 		}
+		numbers = append(numbers, c.Name)
 		switch hasNull, err := hasRow(ctx, db, "SELECT 1 FROM "+t.SQL()+" WHERE "+catalog.Quote(t.Dialect, c.Name)+" IS NULL LIMIT 1"); {
 		case err != nil:
 			return nil, fmt.Errorf("look for NULL in %q: %w", c.Name, err)
-		case balanceName.MatchString(c.Name):
-			balances = append(balances, c.Name)
-		case !hasNull:
-			others = append(others, c.Name)
+		case attributeName.MatchString(c.Name):
+		case !hasNull, clearBalance([]string{c.Name}) != "":
+			counters = append(counters, c.Name)
 		}
 	}
-	return append(balances, others...), nil
+	balance := clearBalance(counters)
+	if balance == "" {
+		return nil, fmt.Errorf("no column of %q is clearly the balance; name the amounts with --counters, the balance first, or pass --no-counters. "+
+			"A counter must be an integer or a decimal, and the candidates are %q", t.Name, numbers)
+	}
+	return slices.Insert(slices.DeleteFunc(counters, func(name string) bool { return name == balance }), 0, balance), nil
+}
+
+// clearBalance returns the only name that looks most like a balance, or "".
+func clearBalance(names []string) string {
+	for _, pattern := range balanceNames {
+		switch matching := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return !pattern.MatchString(name) }); len(matching) {
+		case 0:
+		case 1:
+			return matching[0]
+		default:
+			return ""
+		}
+	}
+	return ""
 }
 
 func (c *Config) draftColumns(t *catalog.Table, counters []string) error {
@@ -225,7 +250,7 @@ func (c *Config) encodeDraft() ([]byte, error) {
 	if c.IDs != "" {
 		file.add("ids", c.IDs)
 	}
-	file.add("account_field", c.AccountField).add("columns", &columns)
+	file.add("account_field", c.AccountField).add("use_defaults", true).add("columns", &columns)
 	if err := c.draftBranches(&file); err != nil {
 		return nil, err
 	}

@@ -62,6 +62,8 @@ func newField(d barrier.Dialect, col *column, c *catalog.Column) *field {
 	isNumeric := col.isCounter() || col.Type == numberType
 	switch {
 	case col.Type == textType, c.Class == catalog.Integer, d == barrier.SQLite && isNumeric:
+	case d == barrier.PostgreSQL && col.Type == timestampType && strings.HasSuffix(c.Type, "with time zone"): // An early date's offset may have seconds.
+		f.selected = "to_json(" + name + " AT TIME ZONE 'UTC') #>> '{}'"
 	case d == barrier.PostgreSQL && (c.Class == catalog.Timestamp || c.Class == catalog.Date): // This spelling does not depend on DateStyle.
 		f.selected = "to_json(" + name + ") #>> '{}'"
 	case d == barrier.PostgreSQL:
@@ -71,8 +73,8 @@ func newField(d barrier.Dialect, col *column, c *catalog.Column) *field {
 		f.placeholder = "UNHEX(?)"
 	case d == barrier.MySQL && c.Class == catalog.Boolean:
 		f.selected = name + " + 0"
-	case f.isMySQLTimestamp():
-		f.selected = "CAST(CONVERT_TZ(" + name + ", @@session.time_zone, '+00:00') AS CHAR)"
+	case f.isMySQLTimestamp(): // UNIX_TIMESTAMP reads the stored instant. A local time would be ambiguous when the clocks go back.
+		f.selected = "CAST(TIMESTAMP '1970-01-01 00:00:00' + INTERVAL NULLIF(UNIX_TIMESTAMP(" + name + "), 0) SECOND AS CHAR)"
 		f.placeholder = "CONVERT_TZ(?, '+00:00', @@session.time_zone)"
 	default:
 		f.selected = "CAST(" + name + " AS CHAR)"

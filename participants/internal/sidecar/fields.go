@@ -201,6 +201,8 @@ func (r *reader) historyRow(types map[string]string, section string, value any) 
 		case r.rejectNull(key, member):
 		case types[name] == decimalType:
 			put(&f.Texts, name, r.value(&column{Type: numberType}, key, member))
+		case types[name] == timestampType:
+			put(&f.Texts, name, r.value(&column{Type: timestampType}, key, member))
 		case isText:
 			put(&f.Texts, name, text)
 		default:

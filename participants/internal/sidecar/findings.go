@@ -37,6 +37,15 @@ func (all *Findings) add(severity Severity, format string, args ...any) {
 	}
 }
 
+// raise changes the severity of the finding with a text.
+func (all Findings) raise(text string, to Severity) {
+	for i := range all {
+		if all[i].Text == text {
+			all[i].Severity = to
+		}
+	}
+}
+
 // AtLeast returns the texts of the findings that have at least some severity.
 func (all Findings) AtLeast(severity Severity) (texts []string) {
 	for _, f := range all {

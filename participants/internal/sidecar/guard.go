@@ -142,6 +142,11 @@ func (l *layout) checkGuard() {
 	if isGuarded := len(l.guardStatements(nil, anyRecords)) > 0; isGuarded && len(l.guardStatements(l.guard(anyRecords), anyRecords)) > 0 {
 		l.findings.add(Warning, "the guard of %q was made for other columns or by an older release; run lockstep-participants table guard again", l.Table)
 	}
+	for _, name := range l.sql.Triggers {
+		if definer := l.sql.Definers[name]; definer != "" {
+			l.findings.add(Warning, "a trigger of %q runs as %s, so the sidecar's writes fail if that user is dropped or loses its privileges; keep it, or create the trigger again as another user", l.Table, definer)
+		}
+	}
 }
 
 // GuardStatements returns the statements that install the guard, bring it up to date, or remove it. There are none if that is done.
@@ -151,7 +156,7 @@ func GuardStatements(ctx context.Context, c *Config, db *sql.DB, d sqldb.Dialect
 	case err != nil:
 		return nil, err
 	case remove && l.sql != nil:
-		return l.guardStatements(nil, anyRecords), nil
+		return l.removalStatements(ctx, db)
 	case !l.isUsable:
 		return nil, l.findings.refusal()
 	}

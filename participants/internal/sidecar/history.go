@@ -33,13 +33,20 @@ type historyTable struct {
 	needsRow bool
 	// skipExisting ends the insert. It skips only the branch's own row.
 	skipExisting string
+	// isReadable means that the database user may select all of its columns.
+	isReadable bool
+}
+
+// selectOwn finds the row of a gid and a branch.
+func (h *historyTable) selectOwn() string {
+	return "SELECT 1 FROM " + h.sql.SQL() + " WHERE " + h.fields["gid"].equals() + " AND " + h.fields["branch_id"].equals()
 }
 
 func (l *layout) findHistoryColumns(name string, t *catalog.Table) *historyTable {
 	h := &historyTable{sql: t, fields: map[string]*field{}}
 	for _, own := range slices.Concat(historyKey, slices.Sorted(maps.Keys(l.History[name]))) {
 		kind := cmp.Or(l.History[name][own], textType)
-		if kind != textType {
+		if kind == integerType || kind == decimalType {
 			kind = numberType
 		}
 		h.fields[own] = l.findField(t, column{Type: kind}.named(own))
@@ -61,6 +68,7 @@ func (l *layout) checkHistoryTable(h *historyTable) {
 			l.findings.add(Refusal, "column %q of the history table %q is NOT NULL without a default, so every confirm would fail; list it, or give it a default in the database", c.Name, name)
 		}
 	}
+	l.warnOfRegionalValues(h, isWritten)
 	for _, check := range h.sql.Checks {
 		if len(check.Columns) == 1 && isWritten(check.Columns[0]) {
 			f := written[check.Columns[0]]
@@ -81,6 +89,19 @@ func (l *layout) checkHistoryTable(h *historyTable) {
 	l.checkHistoryIndexes(h, isWritten)
 }
 
+func (l *layout) warnOfRegionalValues(h *historyTable, isWritten func(string) bool) {
+	var regional []string
+	for _, c := range h.sql.Columns {
+		if !isWritten(c.Name) && c.HasVaryingDefault() {
+			regional = append(regional, c.Name)
+		}
+	}
+	if len(regional) > 0 {
+		l.findings.add(Warning, "each region computes its own %q for a row of the history table %q, so they differ by region; identify a row by gid and branch_id, "+
+			"and list a time that must be equal with the type timestamp", regional, h.sql.Name)
+	}
+}
+
 func (l *layout) checkHistoryColumn(h *historyTable, f *field) {
 	c, longest := f.sql, maxTextBytes
 	if slices.Contains(historyKey, f.name) {
@@ -92,7 +113,7 @@ func (l *layout) checkHistoryColumn(h *historyTable, f *field) {
 	case f.Type == textType && c.Class == catalog.Text && c.Size > 0 && c.Size < longest:
 		l.findings.add(Obstacle, "column %q of %q has the type %s, so a try with a longer value is refused; widen it to %d characters", c.Name, h.sql.Name, c.Type, longest)
 		h.isRestricted = true
-	case c.Labels != nil, c.Charset != "", f.Type == numberType && c.Least != math.MinInt64:
+	case c.Labels != nil, c.Charset != "", f.isMySQLTimestamp(), f.Type == numberType && c.Least != math.MinInt64:
 		h.isRestricted = true
 	}
 	if f.name == "gid" && c.IgnoresCase() {
@@ -191,20 +212,38 @@ func (l *layout) appendHistory(ctx context.Context, tx *sql.Tx, b replicated.Pos
 		return fmt.Errorf("decode the plan of branch %s of %s: %w", b.Branch, b.Gid, err)
 	}
 	for _, name := range slices.Sorted(maps.Keys(p.Plan.Append)) {
-		columns, values := historyRow(b.BranchKey, b.Account, p.Plan.Append[name])
-		row := " (" + joinEach(columns, ", ", l.quote) + ") VALUES (?" + strings.Repeat(", ?", len(columns)-1) + ")"
-		var statement string
-		switch h := l.history[name]; {
-		case h == nil:
-			statement = l.dialect.InsertNew("INTO " + joinEach(strings.SplitN(name, ".", 2), ".", l.quote) + row)
-		case h.needsRow && lacksRow: // The branch is passed again when the row is inserted.
+		if h := l.history[name]; h != nil && h.needsRow && lacksRow { // The branch is passed again when the row is inserted.
 			continue
-		default:
-			statement = l.dialect.Q("INSERT INTO " + h.sql.SQL() + row + h.skipExisting)
 		}
-		if err := bulk.Exec(ctx, tx, statement, values...); err != nil {
+		if err := l.appendRow(ctx, tx, name, b.BranchKey, b.Account, p.Plan.Append[name]); err != nil {
 			return fmt.Errorf("append branch %s of %s to %s: %w", b.Branch, b.Gid, name, err)
 		}
 	}
 	return nil
+}
+
+func (l *layout) appendRow(ctx context.Context, tx *sql.Tx, table string, k barrier.BranchKey, account string, row fields) error {
+	names, values := historyRow(k, account, row)
+	h := l.history[table]
+	if h == nil {
+		into := "INTO " + joinEach(strings.SplitN(table, ".", 2), ".", l.quote) + " (" + joinEach(names, ", ", l.quote) + ")"
+		return bulk.Exec(ctx, tx, l.dialect.InsertNew(into+" VALUES (?"+strings.Repeat(", ?", len(names)-1)+")"), values...)
+	}
+	columns := make([]*field, len(names))
+	for i, name := range names {
+		columns[i] = h.fields[name]
+		if columns[i] == nil { // An earlier file has listed it.
+			columns[i] = &field{column: &column{Type: textType}, sql: &catalog.Column{}, quoted: l.quote(name), placeholder: "?"}
+		} else if text, isText := values[i].(string); isText && columns[i].Type == timestampType {
+			values[i] = columns[i].argument(text)
+		}
+	}
+	statement := "INSERT INTO " + h.sql.SQL() + " (" + quotedList(columns) + ") VALUES (" + placeholderList(columns) + ")" + h.skipExisting
+	if !h.isReadable { // A count of 0 may be a repeat. The check reports the missing privilege.
+		return bulk.Exec(ctx, tx, l.dialect.Q(statement), values...)
+	}
+	return l.write(ctx, tx, rowWrite{
+		table: h.sql, statement: statement, columns: columns, args: values, orExists: h.selectOwn(), orExistsArgs: []any{k.Gid, k.Branch},
+		isWritten: func() (bool, error) { return hasRow(ctx, tx, l.dialect.Q(h.selectOwn()), k.Gid, k.Branch) },
+	})
 }

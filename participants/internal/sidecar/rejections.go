@@ -82,7 +82,7 @@ func (l *layout) checkErasures(ctx context.Context, db *sql.DB) error {
 }
 
 // attempt runs a write. If the database rejects a value, it returns errRejected, and the transaction can continue.
-func (l *layout) attempt(ctx context.Context, tx *sql.Tx, statement string, args ...any) error {
+func (l *layout) attempt(ctx context.Context, tx *sql.Tx, write func() error) error {
 	savepoint := func(ctx context.Context, command string) (err error) {
 		if l.dialect.Dialect != barrier.MySQL { // MySQL undoes only the failed statement. SQLite may undo everything, and then has no savepoint.
 			_, err = tx.ExecContext(ctx, command+" lockstep_row")
@@ -97,7 +97,7 @@ func (l *layout) attempt(ctx context.Context, tx *sql.Tx, statement string, args
 	if err := savepoint(sqlconn.Queued(ctx), "SAVEPOINT"); err != nil {
 		return err
 	}
-	_, err := l.dialect.Change(ctx, tx, statement, args...)
+	err := write()
 	switch {
 	case err == nil:
 		return savepoint(sqlconn.Queued(ctx), "RELEASE")

@@ -4,6 +4,7 @@ import (
 	"context"
 	"database/sql"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"strconv"
@@ -39,6 +40,8 @@ type layout struct {
 	historyNeedsRow bool
 	// closingError says why a personal column cannot be erased.
 	closingError error
+	// rowSecurityError stops an adoption. The sidecar still starts, because a recovery needs it, and every write is counted.
+	rowSecurityError error
 
 	findings Findings
 	// isUsable means that every column exists with a type that can hold it.
@@ -70,12 +73,13 @@ func readLayout(ctx context.Context, c *Config, db *sql.DB, d sqldb.Dialect) (_ 
 	l.selectRows = "SELECT " + selectedList(all) + " FROM " + l.sql.SQL()
 	l.checkKey()
 	l.checkColumns()
+	l.warnOfDefaults()
 	l.checkConstraints()
 	l.checkGuard()
 	for _, name := range slices.Sorted(maps.Keys(l.history)) {
 		l.checkHistoryTable(l.history[name])
 	}
-	return l, errors.Join(l.findParents(ctx, db), l.checkErasures(ctx, db))
+	return l, errors.Join(l.findParents(ctx, db), l.checkErasures(ctx, db), l.findReadableHistory(ctx, db))
 }
 
 // readTable returns nil if the table is missing.
@@ -89,6 +93,10 @@ func (l *layout) readTable(ctx context.Context, db *sql.DB, name string) (*catal
 		return nil, err
 	case t.Unsafe != "":
 		l.findings.add(Refusal, "table %q could lose a commit, because %s; make it an ordinary transactional table", name, t.Unsafe)
+	case t.RowSecurity && !l.AllowRowSecurity:
+		l.rowSecurityError = fmt.Errorf("row-level security applies to this database user in table %q, so rows could be missed and writes skipped; "+
+			"give the user BYPASSRLS, or set allow_row_security: true if the policies admit every row for it", name)
+		l.findings.add(Obstacle, "%v", l.rowSecurityError)
 	}
 	return t, nil
 }

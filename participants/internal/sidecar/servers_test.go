@@ -14,6 +14,7 @@ import (
 
 func init() {
 	sqlconn.EnablePipelining() // as in lockstep-participants
+	sqlconn.EnableStrictMode()
 	databases["PostgreSQL"] = testdb.OnServer("LOCKSTEP_TEST_POSTGRES_URL")
 	databases["MySQL"] = testdb.OnServer("LOCKSTEP_TEST_MYSQL_URL")
 }

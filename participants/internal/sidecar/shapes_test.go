@@ -143,7 +143,7 @@ func TestAnAmountIsExactOrInvalid(t *testing.T) {
 
 func TestADraftKnowsTheColumnsOfORMs(t *testing.T) {
 	d := newDatabase(t, testdb.SQLite, "CREATE TABLE cards (id bigint PRIMARY KEY, lock_version int, status int, n int, createdAt datetime)", "INSERT INTO cards VALUES (1, 1, 1, 1, 1893456000000)")
-	draft, err := Draft(t.Context(), d.db, d.dialect, "cards", nil)
+	draft, err := Draft(t.Context(), d.db, d.dialect, "cards", []string{"n"})
 	must(t, err)
 	contains(t, string(draft), "ids: sidecar", "lock_version: {type: number, copy_only: true}", "status: {type: number, editable: true}", "createdAt: {type: number")
 	if found := d.findings(string(draft)); found != "" {

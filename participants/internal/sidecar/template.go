@@ -31,8 +31,12 @@ type template struct {
 	Refuse   string                       `yaml:"refuse"`
 	// Payload lists the fields that a payload may have besides the account's. Without it, any are accepted.
 	Payload []string `yaml:"payload"`
+	// Sample is the payload with which table check tries the branch. Without it, the check invents one.
+	Sample map[string]any `yaml:"sample"`
 
 	expressions []expression
+	// fieldsRead has the payload's top-level fields that the expressions name.
+	fieldsRead []string
 }
 
 // expression gives the value at a path of the plan.
@@ -129,6 +133,7 @@ func (t *template) add(env *cel.Env, source string, path []string) error {
 		return fmt.Errorf("%s: %w", e.key, err)
 	}
 	t.expressions = append(t.expressions, e)
+	t.fieldsRead = append(t.fieldsRead, payloadFieldsOf(ast)...)
 	return nil
 }
 
@@ -143,21 +148,26 @@ func (t *template) evaluate(payload map[string]any) (map[string]any, error) {
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", e.key, err)
 		}
-		parent := result
-		for _, name := range e.path[:len(e.path)-1] {
-			child, exists := parent[name].(map[string]any)
-			if !exists {
-				child = map[string]any{}
-				parent[name] = child
-			}
-			parent = child
-		}
-		parent[e.path[len(e.path)-1]] = nativeOf(value)
+		e.store(result, value)
 		if reason, _ := result["refuse"].(string); reason != "" {
 			break
 		}
 	}
 	return result, nil
+}
+
+// store puts the expression's value at its path in a plan.
+func (e expression) store(written map[string]any, value ref.Val) {
+	parent := written
+	for _, name := range e.path[:len(e.path)-1] {
+		child, exists := parent[name].(map[string]any)
+		if !exists {
+			child = map[string]any{}
+			parent[name] = child
+		}
+		parent = child
+	}
+	parent[e.path[len(e.path)-1]] = nativeOf(value)
 }
 
 // nativeOf returns a value as JSON would decode it.

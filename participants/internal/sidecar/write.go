@@ -8,7 +8,7 @@ import (
 	"slices"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
-	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
+	"github.com/lockstep-tx/lockstep/participants/internal/catalog"
 	"github.com/lockstep-tx/lockstep/participants/internal/projection"
 	"github.com/lockstep-tx/lockstep/participants/replicated"
 )
@@ -82,15 +82,30 @@ func (l *layout) insert(ctx context.Context, tx *sql.Tx, c change) error {
 	if err := l.requireParents(ctx, tx, row); err != nil {
 		return err
 	}
-	overriding := ""
-	if l.dialect.Dialect == barrier.PostgreSQL {
-		overriding = " OVERRIDING SYSTEM VALUE"
+	return l.write(ctx, tx, rowWrite{
+		table: l.sql, statement: insertInto(l.sql, columns) + " VALUES (" + placeholderList(columns) + ")", columns: columns, args: args,
+		mayBeRejected: !c.Exact,
+		isWritten:     func() (bool, error) { return l.hasValues(ctx, tx, c.ID, shown, nil) },
+	})
+}
+
+// insertInto starts an INSERT that also sets identity columns.
+func insertInto(t *catalog.Table, columns []*field) string {
+	start := "INSERT INTO " + t.SQL() + " (" + quotedList(columns) + ")"
+	if t.Dialect == barrier.PostgreSQL {
+		return start + " OVERRIDING SYSTEM VALUE"
 	}
-	run := l.attempt
-	if c.Exact {
-		run = bulk.Exec
+	return start
+}
+
+// hasValues reports whether an account's row exists, and has some columns of a shown state.
+func (l *layout) hasValues(ctx context.Context, tx *sql.Tx, id string, shown state, columns []*field) (bool, error) {
+	rows, err := l.readRows(ctx, tx, []string{id})
+	if err != nil {
+		return false, fmt.Errorf("read the row again: %w", err)
 	}
-	return run(ctx, tx, l.ownStatement("INSERT INTO "+l.sql.SQL()+" ("+quotedList(columns)+")"+overriding+" VALUES ("+placeholderList(columns)+")"), args...)
+	row, exists := rows[id]
+	return exists && !slices.ContainsFunc(columns, func(f *field) bool { return !f.matches(row, shown) }), nil
 }
 
 // update writes every column that the database takes, and returns the first rejection.
@@ -156,12 +171,12 @@ func (l *layout) set(ctx context.Context, tx *sql.Tx, id string, shown state, co
 	for _, f := range columns {
 		args = append(args, f.argumentOf(shown))
 	}
-	run := bulk.Exec
-	if !l.hasUniqueKey || l.mayRejectCounters || slices.ContainsFunc(columns, isDescriptive) { // It also fails if a second row has got the id since the read.
-		run = l.attempt
-	}
-	statement := l.ownStatement("UPDATE " + l.sql.SQL() + " SET " + joinEach(columns, ", ", (*field).equals) + " WHERE " + l.key.equals())
-	return run(ctx, tx, statement, append(args, l.key.arguments(id)...)...)
+	return l.write(ctx, tx, rowWrite{
+		table: l.sql, statement: "UPDATE " + l.sql.SQL() + " SET " + joinEach(columns, ", ", (*field).equals) + " WHERE " + l.key.equals(),
+		columns: columns, args: append(args, l.key.arguments(id)...), isUpdate: true,
+		mayBeRejected: !l.hasUniqueKey || l.mayRejectCounters || slices.ContainsFunc(columns, isDescriptive),
+		isWritten:     func() (bool, error) { return l.hasValues(ctx, tx, id, shown, columns) },
+	})
 }
 
 // posted is replicated.Table.Posted.

@@ -15,10 +15,16 @@ const (
 	pgInsufficientPrivilege = "42501"
 	pgUndefinedTable        = "42P01"
 	pgLockNotAvailable      = "55P03"
+	pgRaisedException       = "P0001"
 
 	mysqlDatabaseDenied      = 1044
 	mysqlUnknownDatabase     = 1049
+	mysqlUnknownColumn       = 1054
 	mysqlTableDenied         = 1142
+	mysqlColumnDenied        = 1143
+	mysqlNeedsSuper          = 1419
+	mysqlSeveralRows         = 1242
+	mysqlSignalled           = 1644
 	mysqlNoSuchTable         = 1146
 	mysqlLockWaitTimeout     = 1205
 	mysqlReadOnlyServer      = 1290
@@ -46,6 +52,22 @@ func IsDenied(err error) bool {
 		isMySQL(err, mysqlDatabaseDenied, mysqlTableDenied, mysqlReadOnlyServer, mysqlReadOnlyTransaction) ||
 		sqliteCode(err) == sqliteReadOnly
 }
+
+// LacksPrivilege is IsDenied without the read-only database. It includes the privileges of single columns.
+func LacksPrivilege(err error) bool {
+	return isPostgres(err, pgInsufficientPrivilege) || isMySQL(err, mysqlDatabaseDenied, mysqlTableDenied, mysqlColumnDenied)
+}
+
+// IsRaised reports whether a trigger has failed a statement on purpose. On MySQL, a subquery with two rows serves that purpose too.
+func IsRaised(err error) bool {
+	return isPostgres(err, pgRaisedException) || isMySQL(err, mysqlSignalled, mysqlSeveralRows)
+}
+
+// IsUnknownMySQLColumn reports whether a statement names a column that does not exist.
+func IsUnknownMySQLColumn(err error) bool { return isMySQL(err, mysqlUnknownColumn) }
+
+// NeedsTrustedCreators reports whether MySQL has refused a trigger because its binary log is on, and the user lacks SUPER.
+func NeedsTrustedCreators(err error) bool { return isMySQL(err, mysqlNeedsSuper) }
 
 // IsRejectedValue reports whether a statement failed because of a value that a column's type or a constraint does not admit.
 func IsRejectedValue(err error) bool {
