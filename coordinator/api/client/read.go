@@ -18,7 +18,13 @@ func (c *Client) Read(ctx context.Context, request *ReadRequest) ([]*AccountValu
 	return reply.GetValues(), err
 }
 
+// The messages of CopyHistory.
+type (
+	CopyHistoryRequest = apipb.CopyHistoryRequest
+	CopyHistoryReply   = apipb.CopyHistoryReply
+)
+
 // CopyHistory is for the sidecar's adoption.
-func (c *Client) CopyHistory(ctx context.Context, request *apipb.CopyHistoryRequest) (*apipb.CopyHistoryReply, error) {
+func (c *Client) CopyHistory(ctx context.Context, request *CopyHistoryRequest) (*CopyHistoryReply, error) {
 	return apipb.NewHistoryTablesClient(c.conn).CopyHistory(ctx, request)
 }

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/lockstep-tx/lockstep/coordinator/api/apipb"
+	"github.com/lockstep-tx/lockstep/coordinator/api/client"
 	"github.com/lockstep-tx/lockstep/participants/replicated"
 	"github.com/lockstep-tx/lockstep/region/history"
 )
@@ -76,7 +76,7 @@ func (s *Sidecar) adopt(r *http.Request) (any, error) {
 
 // historyCopier is the part of client.Client that copies history tables.
 type historyCopier interface {
-	CopyHistory(ctx context.Context, request *apipb.CopyHistoryRequest) (*apipb.CopyHistoryReply, error)
+	CopyHistory(ctx context.Context, request *client.CopyHistoryRequest) (*client.CopyHistoryReply, error)
 }
 
 // copyHistory has the coordinator copy this region's history rows. The report is incomplete if some stay behind.
@@ -101,7 +101,7 @@ func (s *Sidecar) copyHistory(ctx context.Context, report *adoptionReport) error
 		report.Warnings = append(report.Warnings, "the history tables were not copied; start the sidecar with --coordinator, and repeat the request")
 		return nil
 	}
-	for request := (&apipb.CopyHistoryRequest{Participant: s.Name}); ; {
+	for request := (&client.CopyHistoryRequest{Participant: s.Name}); ; {
 		reply, err := copier.CopyHistory(ctx, request)
 		if err != nil {
 			return problem(http.StatusServiceUnavailable, "the accounts are adopted, but the history tables are not copied: %v. That needs this release in every sidecar and in the coordinator. Repeat the request", err)
