@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"regexp"
 	"slices"
+	"strings"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
@@ -30,6 +31,8 @@ func isQueued(ctx context.Context) bool { return ctx.Value(queuedKey{}) != nil }
 // pipelinedConn needs no lock, because database/sql serializes the calls to a connection.
 type pipelinedConn struct {
 	*stdlib.Conn
+	// isSimple means that it uses the simple protocol.
+	isSimple bool
 	// tx is nil outside a transaction that began with Queued.
 	tx *pipelinedTx
 }
@@ -160,6 +163,9 @@ func (t *pipelinedTx) send(ctx context.Context, last *statement) error {
 	for _, s := range all {
 		batch.Queue(s.query, s.args...)
 	}
+	if t.owner.isSimple {
+		batch.QueuedQueries[0].SQL = firstComment(all) + all[0].query
+	}
 	results := t.owner.Conn.Conn().SendBatch(ctx, &batch)
 	for _, s := range all {
 		if err := s.receive(results); err != nil {
@@ -173,6 +179,17 @@ func (t *pipelinedTx) send(ctx context.Context, last *statement) error {
 	}
 	t.failure = results.Close()
 	return t.failure
+}
+
+// firstComment returns the first comment with which a statement starts, or "". The simple protocol joins a batch into one text,
+// and the sidecar's guard looks for its comment at the start of that text.
+func firstComment(all []*statement) string {
+	for _, s := range all {
+		if comment, _, isClosed := strings.Cut(s.query, "*/"); isClosed && strings.HasPrefix(comment, "/*") {
+			return comment + "*/ "
+		}
+	}
+	return ""
 }
 
 var tableOfStatement = regexp.MustCompile(`(?is)^\s*(?:/\*.*?\*/\s*)?(?:WITH \w+ AS \()?(?:INSERT\s+INTO|UPDATE|DELETE\s+FROM|(?:SELECT|WITH)\b.*?\b(?:FROM|INTO))\s+([\w."]+)(?:\s|$)`)

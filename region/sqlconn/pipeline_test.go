@@ -178,7 +178,8 @@ func TestTheErrorOfAQueuedStatementNamesItsTable(t *testing.T) {
 		ctx := p.Context()
 		_, err := p.db.ExecContext(ctx, "CREATE TEMPORARY TABLE history (reason varchar(2))")
 		p.must(err)
-		for _, statement := range []string{"INSERT INTO history (reason) VALUES ($1)", "UPDATE history SET missing = $1"} {
+		for _, statement := range []string{"INSERT INTO history (reason) VALUES ($1)", "UPDATE history SET missing = $1",
+			"/* own */ WITH written AS (INSERT INTO history (reason) VALUES ($1) RETURNING 1) SELECT count(*) FROM written"} {
 			tx := p.begin()
 			_, err = tx.ExecContext(Queued(ctx), statement, "too long")
 			p.must(err)

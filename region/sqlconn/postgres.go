@@ -110,10 +110,9 @@ func (c *postgresConnector) Connect(ctx context.Context) (driver.Conn, error) {
 	return withPipeline(wrapper), nil
 }
 
-// withPipeline leaves out the simple protocol, which joins a batch into one text. The sidecar's guard recognizes the start of that text.
 func withPipeline(c *stdlib.Conn) driver.Conn {
-	if pipelining.Load() && c.Conn().Config().DefaultQueryExecMode != pgx.QueryExecModeSimpleProtocol {
-		return &pipelinedConn{Conn: c}
+	if pipelining.Load() {
+		return &pipelinedConn{Conn: c, isSimple: c.Conn().Config().DefaultQueryExecMode == pgx.QueryExecModeSimpleProtocol}
 	}
 	return c
 }
