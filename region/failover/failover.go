@@ -46,7 +46,8 @@ type Plan struct {
 	HoldMillis     int64 `json:"hold_ms,omitempty"`
 	// MaxLagMillis is the replication lag above which no batch is drained; 0 means any. Older releases ignore it, so it is not hashed.
 	MaxLagMillis int64 `json:"max_lag_ms,omitempty"`
-	// TrialBatch, unless 0, limits the first batch. Older releases ignore it, so it is not hashed.
+	// TrialBatch, unless 0, limits the first batch, and makes each later one follow the pace of the one before.
+	// Older releases ignore it, so it is not hashed.
 	TrialBatch int `json:"trial_batch,omitempty"`
 	// Loss is a forced failover's alone.
 	Loss *Loss `json:"loss,omitempty"`
@@ -173,11 +174,25 @@ func (r *Run) Current() []int {
 	if r.Next >= len(r.Plan.Slots) {
 		return nil
 	}
-	size := r.Plan.Batch
-	if r.Next == 0 && r.Plan.TrialBatch > 0 {
-		size = min(size, r.Plan.TrialBatch)
+	return r.Plan.Slots[r.Next:min(len(r.Plan.Slots), r.Next+r.batchSize())]
+}
+
+// pacedBatchMillis is for how long a batch should stop its slots. A request with several accounts can meet two batches in a row.
+const pacedBatchMillis = 3000
+
+// batchSize does not change while a batch is on its way. It stays at twice the trial batch or more, because each batch has fixed costs.
+func (r *Run) batchSize() int {
+	switch {
+	case r.Plan.TrialBatch == 0:
+		return r.Plan.Batch
+	case r.Next == 0:
+		return min(r.Plan.Batch, r.Plan.TrialBatch)
+	case len(r.Batches) == 0:
+		return r.Plan.Batch
 	}
-	return r.Plan.Slots[r.Next:min(len(r.Plan.Slots), r.Next+size)]
+	last := r.Batches[len(r.Batches)-1]
+	paced := int(int64(len(last.Slots)) * pacedBatchMillis / max(last.Served-last.Frozen, 1))
+	return min(r.Plan.Batch, max(paced, 2*r.Plan.TrialBatch))
 }
 
 // All is every slot that the next step may be about: the present batch's, and of a forced failover the plan's.
@@ -351,10 +366,11 @@ func arrived(r Run, o Observed, there []int) Step {
 			return Step{Run: r, Act: Wait, Why: "the target takes the slots"}
 		}
 	}
+	moved := r.Current()
 	if r.StartedMillis != 0 {
-		r.Batches = append(slices.Clone(r.Batches), Batch{Slots: r.Current(), Frozen: r.StartedMillis, Given: max(r.GivenMillis, r.StartedMillis), Served: o.served()})
+		r.Batches = append(slices.Clone(r.Batches), Batch{Slots: moved, Frozen: r.StartedMillis, Given: max(r.GivenMillis, r.StartedMillis), Served: o.served()})
 	}
-	r.Next += len(r.Current())
+	r.Next += len(moved)
 	r.StartedMillis, r.GivenMillis, r.Attempts = 0, 0, 0
 	r.RestUntilMillis = o.AtMillis + r.Plan.PauseMillis
 	return Step{Run: r, Act: Save, Why: BatchArrived}
