@@ -151,6 +151,8 @@ type Batch struct {
 	Frozen int64 `json:"frozen"`
 	Given  int64 `json:"given"`
 	Served int64 `json:"served"`
+	// Adopted is when the driver stopped waiting for the participants to adopt its accounts. It is 0 for the last batch.
+	Adopted int64 `json:"adopted,omitempty"`
 }
 
 // AttemptsMax bounds how often a batch is tried.
@@ -191,7 +193,8 @@ func (r *Run) batchSize() int {
 		return r.Plan.Batch
 	}
 	last := r.Batches[len(r.Batches)-1]
-	paced := int(int64(len(last.Slots)) * pacedBatchMillis / max(last.Served-last.Frozen, 1))
+	heldMillis := max(last.Served, last.Adopted) - last.Frozen
+	paced := int(int64(len(last.Slots)) * pacedBatchMillis / max(heldMillis, 1))
 	return min(r.Plan.Batch, max(paced, 2*r.Plan.TrialBatch))
 }
 

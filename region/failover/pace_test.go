@@ -14,12 +14,13 @@ func TestAnAutomaticMoveFollowsThePaceOfItsLastBatch(t *testing.T) {
 	}
 	run := Run{Plan: plan, Status: Running}
 	for _, batch := range []struct {
-		size       int
-		tookMillis int64
-	}{{32, 300}, {160, 6000}, {80, 9000}, {64, 2000}, {96, 100}, {80, 100}} {
+		size                      int
+		tookMillis, adoptedMillis int64
+	}{{32, 300, 0}, {160, 1000, 6000}, {80, 9000, 0}, {64, 2000, 0}, {96, 100, 0}, {80, 100, 0}} {
 		next := run.Next + batch.size
 		run.StartedMillis = 1
 		run = Next(run, Observed{AtMillis: 1 + batch.tookMillis, Owners: &owners, Serves: func(int) bool { return true }}).Run
+		run.Batches[len(run.Batches)-1].Adopted = 1 + batch.adoptedMillis
 		if run.Next != next {
 			t.Fatalf("after a batch that should have %d slots, %d have moved instead of %d", batch.size, run.Next, next)
 		}

@@ -896,6 +896,7 @@ interface FailoverBatch {
   frozen: number;
   given: number;
   served: number;
+  adopted?: number;
 }
 
 interface FailoverLoss {

@@ -279,6 +279,9 @@ func (c *Conductor) Drive(ctx context.Context, id string) (failover.Run, error) 
 		}
 		if s.Why == failover.BatchArrived && r.Plan.Kind != failover.Forced && len(s.Run.Current()) > 0 && c.BeforeRest != nil {
 			c.BeforeRest(ctx, &s.Run)
+			if n := len(s.Run.Batches); n > len(r.Batches) {
+				s.Run.Batches[n-1].Adopted = time.Now().UnixMilli()
+			}
 			s.Run.RestUntilMillis = time.Now().UnixMilli() + r.Plan.PauseMillis
 		}
 		if s.Why != "" && s.Why != said && c.Tell != nil {
