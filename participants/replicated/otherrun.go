@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
+	"github.com/lockstep-tx/lockstep/participants/internal/projection"
 )
 
 // This file repairs the replicas of a failed region. That region has posted a transaction whose record it never replicated, and the
@@ -87,6 +88,11 @@ func (a *account) unpost(ctx context.Context, e entry) error {
 	a.Posted -= e.fingerprint()
 	a.Postings--
 	a.putEntry(e, absent)
+	if tables, ok := a.store.projection.(projection.HistoryTables); ok {
+		if err := tables.RemoveHistoryRows(ctx, a.tx, e.key()); err != nil {
+			return err
+		}
+	}
 	if a.Folds > 0 {
 		return nil
 	}

@@ -46,6 +46,8 @@ type HistoryTables interface {
 	HistoryRowStates(ctx context.Context, tx *sql.Tx, query history.RowQuery) (history.RowStates, error)
 	ReadHistoryRows(ctx context.Context, query history.RowQuery) (history.Rows, error)
 	WriteHistoryRows(ctx context.Context, rows history.Rows) (rejection string, _ error)
+	// RemoveHistoryRows deletes the rows of a posting that a repair removes, in the repair's transaction.
+	RemoveHistoryRows(ctx context.Context, tx *sql.Tx, k barrier.BranchKey) error
 }
 
 // Change is a row to write.

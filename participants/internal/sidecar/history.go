@@ -6,6 +6,7 @@ import (
 	"context"
 	"database/sql"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"math"
@@ -15,6 +16,7 @@ import (
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
 	"github.com/lockstep-tx/lockstep/participants/internal/catalog"
+	"github.com/lockstep-tx/lockstep/participants/internal/sqlformat"
 	"github.com/lockstep-tx/lockstep/participants/replicated"
 )
 
@@ -246,4 +248,25 @@ func (l *layout) appendRow(ctx context.Context, tx *sql.Tx, table string, k barr
 		table: h.sql, statement: statement, columns: columns, args: values, orExists: h.selectOwn(), orExistsArgs: []any{k.Gid, k.Branch},
 		isWritten: func() (bool, error) { return hasRow(ctx, tx, l.dialect.Q(h.selectOwn()), k.Gid, k.Branch) },
 	})
+}
+
+// RemoveHistoryRows implements projection.HistoryTables. A table that admits no deletion keeps its row, so that the balance is
+// still repaired. Drift scans then report that row.
+func (t *table) RemoveHistoryRows(ctx context.Context, tx *sql.Tx, k barrier.BranchKey) error {
+	l := t.layout.Load()
+	for _, name := range slices.Sorted(maps.Keys(l.history)) {
+		err := l.attempt(ctx, tx, func() error {
+			_, err := tx.ExecContext(ctx, l.dialect.Q("DELETE FROM "+l.history[name].sql.SQL()+" WHERE gid = ? AND branch_id = ?"), k.Gid, k.Branch)
+			if sqlformat.LacksPrivilege(err) || sqlformat.IsRaised(err) {
+				return fmt.Errorf("%w: %w", errRejected, err)
+			}
+			return err
+		})
+		if errors.Is(err, errRejected) {
+			t.log.Warn("the history row of a removed posting stays; delete it yourself", "table", name, "gid", k.Gid, "branch", k.Branch, "err", err)
+		} else if err != nil {
+			return fmt.Errorf("delete branch %s of %s from %s: %w", k.Branch, k.Gid, name, err)
+		}
+	}
+	return nil
 }

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/internal/testdb"
 	"github.com/lockstep-tx/lockstep/region/history"
 )
@@ -122,4 +123,28 @@ func TestARecoveryCopiesARowBeforeItsPostingOnlyIfThatSkipsIt(t *testing.T) {
 		debit.succeeds(r.west(), "apply")
 		r.have("SELECT count(*) FROM log", "1")
 	}
+}
+
+func TestARemovedPostingTakesItsHistoryRowAlong(t *testing.T) {
+	onEachDatabase(t, func(t *testing.T, create testdb.Create) {
+		r := adoptedRegions(t, create, logFile, cardRows, cardTable, logTable)
+		west := r.west()
+		west.want("POST /lockstep/homes", fmt.Sprintf(`[{"slot":%d,"epoch":201}]`, barrier.SlotOf("1")), 200, "")
+		remove := func() {
+			debit := r.step("debit", "1", 10).succeeds(west, "apply")
+			west.want("POST /lockstep/mend", fmt.Sprintf(`{"account":"1","do":"remove","gid":%q,"branch":"1"}`, debit.gid), 200, "",
+				fmt.Sprint("Lockstep-Account-Slot: ", barrier.SlotOf("1")), "Lockstep-Account-Epoch: 201")
+			west.has("SELECT balance FROM cards WHERE id = 1", "100")
+		}
+		remove()
+		west.has("SELECT count(*) FROM log", "0")
+
+		west.exec(map[barrier.Dialect][]string{
+			barrier.PostgreSQL: {"CREATE FUNCTION keep() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RAISE 'append only'; END $$", "CREATE TRIGGER keep BEFORE DELETE ON log FOR EACH ROW EXECUTE FUNCTION keep()"},
+			barrier.MySQL:      {"CREATE TRIGGER keep BEFORE DELETE ON log FOR EACH ROW SIGNAL SQLSTATE '45000'"},
+			barrier.SQLite:     {"CREATE TRIGGER keep BEFORE DELETE ON log BEGIN SELECT RAISE(ABORT, 'append only'); END"},
+		}[west.dialect.Dialect]...)
+		remove()
+		west.has("SELECT count(*) FROM log", "1")
+	})
 }

@@ -101,7 +101,7 @@ func (l *layout) attempt(ctx context.Context, tx *sql.Tx, write func() error) er
 	switch {
 	case err == nil:
 		return savepoint(sqlconn.Queued(ctx), "RELEASE")
-	case sqlformat.IsRejectedValue(err):
+	case sqlformat.IsRejectedValue(err), errors.Is(err, errRejected):
 		if ended := cmp.Or(savepoint(ctx, "ROLLBACK TO"), savepoint(ctx, "RELEASE")); ended != nil {
 			return errors.Join(err, ended)
 		}
