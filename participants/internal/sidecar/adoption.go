@@ -98,7 +98,7 @@ func (s *Sidecar) copyHistory(ctx context.Context, report *adoptionReport) error
 	}
 	copier, canCopy := s.Coordinator.(historyCopier)
 	if !canCopy {
-		report.Warnings = append(report.Warnings, "the history tables were not copied; start the sidecar with --coordinator, and repeat the request")
+		warn("the history tables were not copied; start the sidecar with --coordinator, and repeat the request")
 		return nil
 	}
 	for request := (&client.CopyHistoryRequest{Participant: s.Name}); ; {

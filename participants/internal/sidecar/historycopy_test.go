@@ -148,3 +148,10 @@ func TestARemovedPostingTakesItsHistoryRowAlong(t *testing.T) {
 		west.has("SELECT count(*) FROM log", "1")
 	})
 }
+
+func TestAnAdoptionThatCannotCopyItsHistoryIsIncomplete(t *testing.T) {
+	r := adoptedRegions(t, testdb.SQLite, logFile, "DELETE FROM cards", cardTable, logTable)
+	r.east().want("POST /adoption", "", 200, `"complete":true`)
+	r.east().exec("INSERT INTO log (gid, branch_id, account, n) VALUES ('old', '1', '2', 5)")
+	contains(t, r.east().want("POST /adoption", "", 200, `"complete":false`), "--coordinator")
+}
