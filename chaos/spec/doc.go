@@ -8,5 +8,7 @@
 // survive.pml models lockstep serve --survive region, and each model that includes common.pml one of its parts. Each mutant must
 // violate a named property.
 //
+// rows.pml, links.pml, existence.pml and due.pml model a sidecar that serves several tables.
+//
 // The test needs Spin and a C compiler, which make test-servers installs; -spec.all searches the larger worlds too (minutes, 1 GiB).
 package spec
