@@ -71,6 +71,7 @@ func meaningOf(branches []Branch, opt *Options) [12]byte {
 			text = appendFields(append(text, 'h'), name, opt.Headers[name])
 		}
 	}
+	branches = asSent(branches)
 	for i := range branches {
 		b := &branches[i]
 		text = appendFields(append(text, 'b'), string(b.ID), b.Try, b.Confirm, b.Cancel, b.Account, canonicalPayload(withoutPlan(b.Payload)))

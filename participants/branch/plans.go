@@ -26,6 +26,8 @@ type PlanRequest struct {
 	Op string
 	// FromClient means that the call is a try that the transaction's client has sent itself.
 	FromClient bool
+	// AcceptsParts means that a coordinator asks which can store a plan of plans.Join.
+	AcceptsParts bool
 }
 
 // Planner returns a plan. It runs before any lock is taken. An error that wraps barrier.ErrInvalid is permanent.
@@ -48,7 +50,7 @@ func (p *Participant) servePlans(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	var serve http.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		p.answer(w, "plans", p.answerPlans(r.Context(), requests), nil)
+		p.answer(w, "plans", p.answerPlans(r.Context(), requests, r.Header.Get(plans.PartsHeader) != ""), nil)
 	})
 	if slices.ContainsFunc(requests, func(request plans.Request) bool { return request.Recall }) {
 		serve = p.Reads(serve)
@@ -56,12 +58,12 @@ func (p *Participant) servePlans(w http.ResponseWriter, r *http.Request) {
 	serve.ServeHTTP(w, r)
 }
 
-func (p *Participant) answerPlans(ctx context.Context, requests []plans.Request) []plans.Answer {
+func (p *Participant) answerPlans(ctx context.Context, requests []plans.Request, acceptsParts bool) []plans.Answer {
 	answers := make([]plans.Answer, len(requests))
 	var all sync.WaitGroup
 	for i, request := range requests {
 		all.Go(func() {
-			plan, err := p.answerPlan(ctx, request)
+			plan, err := p.answerPlan(ctx, request, acceptsParts)
 			if answers[i].Plan = plan; err != nil {
 				answers[i] = plans.Answer{Error: err.Error(), Invalid: errors.Is(err, barrier.ErrInvalid)}
 			}
@@ -90,16 +92,13 @@ func (p *Participant) checkPostedPlan(ctx context.Context, name string, k barrie
 	return nil
 }
 
-func (p *Participant) answerPlan(ctx context.Context, request plans.Request) (json.RawMessage, error) {
+func (p *Participant) answerPlan(ctx context.Context, request plans.Request, acceptsParts bool) (json.RawMessage, error) {
 	key := barrier.BranchKey{Gid: request.Gid, Branch: request.Branch}
 	if request.Recall {
-		if keeper, keeps := p.movable.(planKeeper); keeps {
-			return keeper.UsedPlan(ctx, key)
-		}
-		return nil, nil
+		return p.recall(ctx, key)
 	}
 	name := branchOf(request.Path)
-	plan, err := p.planner(ctx, PlanRequest{Name: name, Payload: request.Payload, Key: key})
+	plan, err := p.planner(ctx, PlanRequest{Name: name, Payload: request.Payload, Key: key, AcceptsParts: acceptsParts})
 	if err != nil || key.Gid == "" {
 		return plan, err
 	}
@@ -111,6 +110,19 @@ func (p *Participant) answerPlan(ctx context.Context, request plans.Request) (js
 		return nil, errors.New(err.Error()) // It is not final.
 	}
 	return plan, p.checkHeldPlan(ctx, key, plan)
+}
+
+// recall never returns one part of a plan. A coordinator would store it as the whole, and commit without the other parts.
+func (p *Participant) recall(ctx context.Context, k barrier.BranchKey) (json.RawMessage, error) {
+	keeper, keeps := p.movable.(planKeeper)
+	if !keeps {
+		return nil, nil
+	}
+	used, err := keeper.UsedPlan(ctx, k)
+	if plans.PartNumber(used) > 0 {
+		return nil, errors.New("an earlier attempt has reserved its rows; repeat the request when that attempt has ended")
+	}
+	return used, err
 }
 
 // checkHeldPlan refuses a registration whose branch was tried first with another plan. Its client would commit without a hold for this one.

@@ -238,6 +238,8 @@ func (r *run) reverseTransfer(ctx context.Context, lost, kept []int) ([]Branch, 
 	switch field := participant.AccountField; {
 	case err != nil:
 		return nil, err
+	case txn.PartOf(b.Payload) > 0:
+		return nil, errors.New("its branches are parts of one plan")
 	case participant != r.participantOf(posted[0].Branch.Confirm) || !isTransfer(void[0].Effects, posted[0].Effects):
 		return nil, errors.New("its branches are not a debit and a credit of one amount at one participant")
 	case fields[field] == nil || strings.Contains(b.Confirm, "?"):

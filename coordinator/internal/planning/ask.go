@@ -76,6 +76,7 @@ func (p *Planner) post(ctx context.Context, endpoint string, requests []string) 
 		return nil, err
 	}
 	request.Header.Set("Content-Type", "application/json")
+	request.Header.Set(plans.PartsHeader, "true")
 	request.Header["Idempotency-Key"] = nil // It is not sent, but lets net/http repeat the request if a pooled connection was closed.
 	response, err := p.HTTP.Do(request)
 	if err != nil {

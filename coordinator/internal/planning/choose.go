@@ -146,12 +146,35 @@ func (s *submission) newPlan(ctx context.Context, b branch, owners *slot.Map, pr
 }
 
 func (s *submission) attach(all []json.RawMessage) error {
+	parts := map[txn.BranchID][]plans.Part{}
 	for i, b := range s.branches {
-		planned, err := plans.Attach(b.request.Payload, all[i])
+		var err error
+		switch {
+		case plans.PartNumber(all[i]) > 0:
+			return fmt.Errorf("branch %q has one part of an earlier attempt's plan, so it was not started", string(b.ID))
+		case !plans.HasParts(all[i]):
+			var planned []byte
+			if planned, err = plans.Attach(b.request.Payload, all[i]); err == nil {
+				b.Payload = planned
+			}
+		case s.clientTries:
+			err = errors.New("its plan changes several rows, so send it with Execute")
+		case !s.Owners()[s.slot()].Strict:
+			return fmt.Errorf("branch %q can change several rows, which requires a deployment with --survive region", string(b.ID))
+		default:
+			b.Payload = b.request.Payload
+			parts[b.ID], err = plans.Split(all[i])
+		}
 		if err != nil {
 			return invalidError{fmt.Errorf("branch %q: %w", string(b.ID), err)}
 		}
-		b.Payload = planned
+	}
+	if s.hasParts = len(parts) > 0; s.hasParts {
+		whole, err := withParts(s.spec, parts)
+		if err != nil {
+			return invalidError{err}
+		}
+		s.spec = whole
 	}
 	return checkSize(&s.spec)
 }

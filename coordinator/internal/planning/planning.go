@@ -89,6 +89,8 @@ type submission struct {
 	// clientTries is false only for an Execute, which is also the only request that is known to have all branches.
 	clientTries bool
 	branches    []branch
+	// hasParts means that spec has added branches, and no longer shares any; see parts.go.
+	hasParts bool
 	// hasUnregistered is set if a branch names a participant that this coordinator does not know.
 	hasUnregistered bool
 }
@@ -189,7 +191,9 @@ func (s *submission) slot() int { return slot.Of(string(s.req.Gid)) }
 
 // run plans again whenever it learns that a failover may have hidden an earlier copy of the request.
 func (s *submission) run(ctx context.Context) (engine.Reply, error) {
+	sent := s.spec
 	for foundRebuilt := false; ; {
+		s.spec, s.hasParts = sent, false
 		owners := s.Owners()
 		owner := owners[s.slot()]
 		mayBeLost := owner.Forced() || foundRebuilt
@@ -204,6 +208,8 @@ func (s *submission) run(ctx context.Context) (engine.Reply, error) {
 			reply, err = s.withoutPlans(ctx, owner, err)
 		}
 		switch {
+		case s.hasParts && isRebuiltCommit(&reply.State):
+			return engine.Reply{}, errRebuiltWithParts
 		case !mayBeLost && !s.clientTries && isRebuilt(&reply.State):
 			foundRebuilt = true
 		case !s.hasOutlivedEpoch(err):

@@ -65,6 +65,8 @@ func (e survivingEntry) is(b txn.Branch) bool {
 	return e.ID == string(b.ID) && (database == e.participant || strings.HasPrefix(database, e.participant+"."))
 }
 
+func (e survivingEntry) isPart() bool { return txn.PartOf(e.Payload) > 0 }
+
 // String leaves out the payloads, which may have personal data.
 func (s survivors) String() string {
 	const listedMax = 10
@@ -96,6 +98,9 @@ func (s survivors) String() string {
 //   - A client can make any hold under any id, before or after the failover. Its holds therefore never commit by their ids. They commit
 //     with their own payloads, together with every posted branch, and only if all of those balance and no part of them does; see txn.Restored.
 func judgeRebuilt(s *txn.State, found survivors) (*txn.Restored, error) {
+	if slices.ContainsFunc(found.entries, survivingEntry.isPart) {
+		return nil, errors.New("it has parts of a plan for several rows, and nothing shows that none is missing")
+	}
 	isClients := func(e survivingEntry) bool { return e.ByClient }
 	if s.Labels[txn.ClientHoldsLabel] != "" || slices.ContainsFunc(found.entries, isClients) {
 		return restoreWhole(s, found)
