@@ -33,6 +33,8 @@ type account struct {
 	labelled int64
 	// mayTry means that the batch has found no closing hold.
 	mayTry bool
+	// hasNewCancel means that the batch stores the payload of a branch that had no hold.
+	hasNewCancel bool
 }
 
 // detached returns an account for reading its entries and computing with its record. Changes to it are not stored.
@@ -106,7 +108,11 @@ func (a *account) transition(e entry, from, to string) error {
 		a.Posted += fingerprint
 		a.Postings++
 		a.notePosting(e)
-		a.Closed = a.Closed || h.closes()
+		closes, err := h.closes(e.Payload)
+		if err != nil {
+			return err
+		}
+		a.Closed = a.Closed || closes
 	default:
 		ops = append(ops, barrier.OpCancel)
 	}

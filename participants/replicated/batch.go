@@ -331,7 +331,7 @@ func (b *batch) write(ctx context.Context) error {
 		if !a.changed {
 			continue
 		}
-		if a.Closed && (a.Posted != a.stored.Posted || a.Pending != a.stored.Pending) {
+		if a.Closed && (a.Posted != a.stored.Posted || a.Pending != a.stored.Pending || a.hasNewCancel) {
 			if err := a.eraseCopies(ctx); err != nil {
 				return err
 			}

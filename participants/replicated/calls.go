@@ -289,6 +289,7 @@ func (a *account) cancel(ctx context.Context, want entry) error {
 			return err
 		}
 		a.putEntry(e, voided)
+		a.hasNewCancel = true
 		return nil
 	}
 	return a.void(e)

@@ -1,6 +1,7 @@
 package replicated
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -35,15 +36,12 @@ func (a *account) eraseStates() error {
 func (a *account) eraseCopies(ctx context.Context) error {
 	s := a.store
 	for _, state := range []string{posted, voided} {
-		err := a.eachEntry(ctx, state, func(e entry) {
-			// The closing entry stays, because a handover may have to copy it.
-			h, err := s.handler(e.Handler)
-			if err != nil || !h.closes() {
-				a.fold(e)
-			}
-		})
+		_, others, err := a.closingEntries(ctx, state) // The closing entry stays, because a handover may have to copy it.
 		if err != nil {
 			return err
+		}
+		for _, e := range others {
+			a.fold(e)
 		}
 	}
 	definition, err := s.definitions.Get(ctx, a.tx, a.id)
@@ -55,6 +53,30 @@ func (a *account) eraseCopies(ctx context.Context) error {
 		return fmt.Errorf("erase the opening of account %q: %w", a.id, err)
 	}
 	return s.barrier.EditReleased(ctx, a.tx, barrier.SlotOf(a.id), a.eraseFromRelease)
+}
+
+// closes is false for the entry of a branch that is no longer served.
+func (s *store) closes(e entry) (bool, error) {
+	i := slices.IndexFunc(s.handlers, func(h namedHandler) bool { return h.name == e.Handler })
+	if i < 0 {
+		return false, nil
+	}
+	return s.handlers[i].closes(e.Payload)
+}
+
+// closingEntries separates the account's closing entries in a state from its others.
+func (a *account) closingEntries(ctx context.Context, state string) (closing, others []entry, _ error) {
+	var failure error
+	err := a.eachEntry(ctx, state, func(e entry) {
+		closes, err := a.store.closes(e)
+		failure = cmp.Or(failure, err)
+		if closes {
+			closing = append(closing, e)
+		} else {
+			others = append(others, e)
+		}
+	})
+	return closing, others, cmp.Or(err, failure)
 }
 
 // eraseFromRelease drops the account from a release that was made before it closed. The closing try required that it had no other
@@ -79,24 +101,23 @@ func (a *account) checkOpen(ctx context.Context, call *barrier.Call, e entry) er
 		return nil
 	case a.Closed:
 		return closedError(a.id)
-	case a.Pending == 0 || !slices.ContainsFunc(a.store.handlers, func(h namedHandler) bool { return h.closes() }):
+	case a.Pending == 0 || !slices.ContainsFunc(a.store.handlers, func(h namedHandler) bool { return h.mayClose() }):
 		return nil
 	}
-	closes := func(e entry) bool {
-		return slices.ContainsFunc(a.store.handlers, func(h namedHandler) bool { return h.name == e.Handler && h.closes() })
-	}
-	if closes(e) {
+	if closes, err := a.store.closes(e); err != nil {
+		return err
+	} else if closes {
 		return fmt.Errorf("%w: account %q cannot be closed while it has open transactions", barrier.ErrOngoing, a.id)
 	}
 	// A closing hold is the only one, so there is none if this batch has added another.
 	if a.mayTry {
 		return nil
 	}
-	closing := false
-	if err := a.eachEntry(ctx, pending, func(hold entry) { closing = closing || closes(hold) }); err != nil {
+	closing, _, err := a.closingEntries(ctx, pending)
+	if err != nil {
 		return err
 	}
-	if closing {
+	if len(closing) > 0 {
 		return fmt.Errorf("%w: account %q is being closed", barrier.ErrOngoing, a.id)
 	}
 	a.mayTry = true

@@ -31,7 +31,8 @@ type table interface {
 
 type handler interface {
 	accountOf(payload []byte) string
-	closes() bool
+	mayClose() bool
+	closes(payload string) (bool, error)
 	requiresGlobal() bool
 	// describe returns the effect and the text of a decoded payload.
 	describe(payload any) (branch.Held, string, error)
@@ -167,7 +168,15 @@ func reencode[S any](change func(*S), states []*string) error {
 	return nil
 }
 
-func (b Branch[S, P]) closes() bool { return b.Closes }
+func (b Branch[S, P]) mayClose() bool { return b.Closes || b.ClosesIf != nil }
+
+func (b Branch[S, P]) closes(payload string) (bool, error) {
+	if b.Closes || b.ClosesIf == nil {
+		return b.Closes, nil
+	}
+	decoded, err := decode[P](payload)
+	return err == nil && b.ClosesIf(decoded), err
+}
 
 func (b Branch[S, P]) requiresGlobal() bool { return b.RequireGlobal }
 

@@ -100,6 +100,7 @@ func (s *store) haveRows(ctx context.Context, tx *sql.Tx, ids []string) (map[str
 	}
 	if s.projection != nil {
 		rows, err := s.table.readAll(ctx, tx, nil, ids)
+		maps.DeleteFunc(rows, func(_, row string) bool { return row == s.initial }) // Under OpenOnUse, that stands for an absent row.
 		return setOf(slices.Collect(maps.Keys(rows))), err
 	}
 	args := make([]any, len(ids))

@@ -115,6 +115,8 @@ type Branch[S, P any] struct {
 	// Closes makes the branch close its account in every region. Later tries are refused, Table.Erase is applied to every copy of
 	// the state, and the other branches' payloads are deleted. This branch's payload should have no personal data.
 	Closes bool
+	// ClosesIf is Closes for only some payloads.
+	ClosesIf func(payload P) bool
 	// RequireGlobal refuses a try unless its transaction has global durability.
 	RequireGlobal bool
 }
@@ -198,7 +200,7 @@ func Handle[S, P any](a *Accounts[S], name string, b Branch[S, P]) {
 	if b.Effect == nil || b.Confirm == nil || (b.Try == nil) != (b.Cancel == nil) {
 		panic(fmt.Sprintf("replicated: branch %q requires Effect, Confirm, and both or neither of Try and Cancel", name))
 	}
-	if b.Closes && !a.erases {
+	if b.mayClose() && !a.erases {
 		panic(fmt.Sprintf("replicated: branch %q closes accounts, which requires Table.Erase", name))
 	}
 	a.store.handlers = append(a.store.handlers, namedHandler{name, b, fieldsOf(reflect.TypeFor[P]()), changesOf(*a.conserved, name, b)})

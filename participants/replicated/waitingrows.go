@@ -10,6 +10,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
+	"github.com/lockstep-tx/lockstep/participants/internal/projection"
 	"github.com/lockstep-tx/lockstep/participants/internal/sqlformat"
 	"github.com/lockstep-tx/lockstep/region/sqlrows"
 )
@@ -23,6 +24,7 @@ const (
 	waitingPerPage   = 100
 	maxWaitingListed = 1000
 	// unreported is the cause of a closed account whose row a recovery has yet to insert. No payment depends on that row.
+	// It is also that of a projection.ErrEarly until the first retry.
 	unreported = ""
 )
 
@@ -112,6 +114,8 @@ func (a *account) updateListing(ctx context.Context) error {
 	switch {
 	case rejection != nil && isDeleted:
 		return a.list(ctx, unreported)
+	case errors.Is(rejection, projection.ErrEarly) && a.cause == unreported && !a.isRetried:
+		return a.list(ctx, unreported)
 	case rejection != nil:
 		return a.list(ctx, rejection.Error())
 	case !a.waits:
@@ -133,7 +137,9 @@ func (a *account) updateListing(ctx context.Context) error {
 }
 
 func (a *account) list(ctx context.Context, cause string) error {
-	if !a.waits {
+	isQuiet := a.store.initial != "" && cause == unreported
+	wasQuiet := a.store.initial != "" && a.cause == unreported
+	if (!a.waits || wasQuiet) && !isQuiet {
 		slog.Warn("the database rejects a row, whose record keeps the committed values; remove the cause", "table", a.store.name, "account", a.id, "cause", cause)
 	}
 	if a.store.waiting == nil {
@@ -163,50 +169,6 @@ func (a *account) repeatPosted(ctx context.Context) error {
 		return fmt.Errorf("read the postings: %w", err)
 	}
 	return a.reportPosted(ctx, stored)
-}
-
-// RetryRows is for Lockstep's sidecar. It writes the rows that the database has rejected again, from their records.
-func (a *Accounts[S]) RetryRows(ctx context.Context) (failures error) {
-	s := a.store
-	if s.waiting == nil {
-		return nil
-	}
-	query := s.dialect.Q(fmt.Sprint("SELECT account FROM lockstep_waiting WHERE participant = ? AND account > ? ORDER BY account LIMIT ", waitingPerPage))
-	for after := ""; ; {
-		ids, err := selectIDs(ctx, barrier.Reading(s.barrier.DB()), query, s.name, after)
-		if err != nil {
-			return fmt.Errorf("list the waiting rows: %w", err)
-		}
-		if len(ids) == 0 {
-			return failures
-		}
-		if err := s.barrier.CheckStore(ctx); err != nil {
-			return err
-		}
-		for _, id := range ids { // One transaction for each, so that a locked or failing row delays no other.
-			if err := s.inOpeningTx(ctx, func(ctx context.Context, tx *sql.Tx) error { return s.retryRow(ctx, tx, id) }); err != nil && failures == nil {
-				failures = fmt.Errorf("write the waiting row of account %q: %w", id, err)
-			}
-		}
-		after = ids[len(ids)-1]
-	}
-}
-
-func (s *store) retryRow(ctx context.Context, tx *sql.Tx, id string) error {
-	b, ids := s.newBatch(tx), []string{id}
-	if err := b.load(ctx, ids, false); err != nil {
-		return err
-	}
-	if err := b.failures[id]; err != nil {
-		return err
-	}
-	if err := b.excuseRows(ctx, ids); err != nil || !b.accounts[id].waits {
-		return err
-	}
-	a := b.accounts[id]
-	a.changed, a.isRetried = true, true
-	a.overwrites = !a.Closed // An erased value must not be kept as a replaced one.
-	return b.write(ctx)
 }
 
 // WaitingRows serves package branch. It returns the first accounts whose rows wait, with the causes.

@@ -8,11 +8,15 @@ import (
 	"context"
 	"database/sql"
 	"encoding/json"
+	"errors"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
 	"github.com/lockstep-tx/lockstep/region/history"
 )
+
+// ErrEarly marks the rejection of a row that may only have arrived before another, such as its parent.
+var ErrEarly = errors.New("the row waits for another")
 
 // Table is the team's table. S is the state of an account.
 type Table[S any] interface {
