@@ -19,7 +19,7 @@ type sidecarCmd struct {
 	Listen       string     `help:"Address to listen on. An address off loopback requires --tls-cert." default:"127.0.0.1:0"`
 	App          string     `help:"Where your application serves plans: unix:PATH, or an http:// URL on loopback. Overrides the key app in --config." placeholder:"ADDRESS"`
 	Coordinator  string     `help:"gRPC address of a coordinator in this region. It is needed to allocate ids, to edit and close accounts, and to read those of other regions."`
-	Participant  string     `help:"The name under which the sidecar is registered. Defaults to the table's name."`
+	Participant  string     `help:"The name under which the sidecar is registered. Defaults to the file's key name or table."`
 	CreateTables bool       `help:"Create the file's tables if they are missing."`
 
 	Schema        string        `name:"barrier-schema" help:"Schema of the barrier's tables. Regions that share a MySQL or MariaDB server need one each." placeholder:"NAME"`
@@ -92,7 +92,7 @@ func (c *sidecarCmd) open(ctx context.Context, set *assembly) (*sidecar.Sidecar,
 	if err != nil {
 		return nil, fmt.Errorf("--config: %w", err)
 	}
-	options := sidecar.Options{Name: cmp.Or(c.Participant, config.Table), App: c.App, CreateTables: c.CreateTables, CheckEveryPosting: c.CheckEveryPosting, Log: set.log}
+	options := sidecar.Options{Name: cmp.Or(c.Participant, config.StoredName()), App: c.App, CreateTables: c.CreateTables, CheckEveryPosting: c.CheckEveryPosting, Log: set.log}
 	if c.Coordinator != "" {
 		if err := set.dial(c.Coordinator); err != nil {
 			return nil, fmt.Errorf("--coordinator: %w", err)

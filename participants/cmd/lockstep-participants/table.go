@@ -16,7 +16,7 @@ import (
 )
 
 type tableCmd struct {
-	Draft tableDraftCmd `cmd:"" help:"Print a draft of the sidecar's file for an existing table."`
+	Draft tableDraftCmd `cmd:"" help:"Print a draft of the sidecar's file for existing tables."`
 	Check tableCheckCmd `cmd:"" help:"Check the sidecar's file against the table, its rows and the open holds, and try each branch. Run it as the sidecar's database user. Commits nothing. Exits with 1 if it finds an error or an obstacle."`
 	Guard tableGuardCmd `cmd:"" help:"Install or update the triggers that reject direct changes to the listed columns."`
 }
@@ -54,7 +54,8 @@ func (f tableFile) use(ctx context.Context, work func(*sidecar.Config, *sql.DB, 
 
 type tableDraftCmd struct {
 	Database   tableDatabase `embed:""`
-	Table      string        `help:"The table, as NAME or SCHEMA.NAME." required:""`
+	Table      []string      `help:"The table, as NAME or SCHEMA.NAME. With --name, repeat it for each table." required:"" sep:"none"`
+	Name       string        `help:"Draft a file with the key tables and this name, whose branches insert, change and delete rows. Write each counter as TABLE.COLUMN."`
 	Counters   []string      `help:"The columns to which branches add, with the balance first. Required unless one column is clearly the balance." placeholder:"COLUMN" xor:"counters"`
 	NoCounters bool          `help:"The table has no amounts, so its branch replaces a value." xor:"counters"`
 }
@@ -67,12 +68,22 @@ func (c *tableDraftCmd) Run(ctx context.Context, out io.Writer) error {
 		c.Counters = nil
 	}
 	return c.Database.use(ctx, func(db *sql.DB, d sqldb.Dialect) error {
-		text, err := sidecar.Draft(ctx, db, d, c.Table, c.Counters)
+		text, err := c.draft(ctx, db, d)
 		if err == nil {
 			_, err = out.Write(text)
 		}
 		return err
 	})
+}
+
+func (c *tableDraftCmd) draft(ctx context.Context, db *sql.DB, d sqldb.Dialect) ([]byte, error) {
+	switch {
+	case c.Name != "":
+		return sidecar.DraftTables(ctx, db, d, c.Name, c.Table, c.Counters)
+	case len(c.Table) > 1:
+		return nil, errors.New("a file for several tables needs --name, such as --name shop")
+	}
+	return sidecar.Draft(ctx, db, d, c.Table[0], c.Counters)
 }
 
 type tableCheckCmd struct {
@@ -92,9 +103,9 @@ func (c *tableCheckCmd) Run(ctx context.Context, out io.Writer) error {
 			}
 		}
 		if len(findings.AtLeast(sidecar.Obstacle)) > 0 {
-			return fmt.Errorf("%s does not fit table %q; nothing was changed", c.File.Config, config.Table)
+			return fmt.Errorf("%s does not fit %s; nothing was changed", c.File.Config, config.Describe())
 		}
-		_, err = fmt.Fprintf(out, "%s fits table %q, its rows and its open holds in this database\n", c.File.Config, config.Table)
+		_, err = fmt.Fprintf(out, "%s fits %s, its rows and its open holds in this database\n", c.File.Config, config.Describe())
 		return err
 	})
 }
@@ -128,7 +139,7 @@ func (c *tableGuardCmd) Run(ctx context.Context, out io.Writer, log *slog.Logger
 		if c.Remove {
 			result = "has no guard"
 		}
-		_, err = fmt.Fprintf(out, "table %q %s in this database\n", config.Table, result)
+		_, err = fmt.Fprintf(out, "%s %s in this database\n", config.Describe(), result)
 		return err
 	})
 }

@@ -43,6 +43,9 @@ type Index struct {
 	// Partial means that it has a condition or an expression. Columns then has all that those mention.
 	Partial bool
 	Columns []string
+	// definition has the index's parts in its first parentheses, and then its condition. collations has those of its parts.
+	definition string
+	collations []string
 }
 
 // Check is a CHECK constraint.
@@ -203,13 +206,19 @@ func (r *reader) addColumn(from row) *Column {
 }
 
 // addUniques takes one row for each part of an index, in order, with the values name, is_primary, col and expression.
+// The optional values are definition, ordering for the part's collation, and prefix_length.
 func (r *reader) addUniques(rows []row) {
 	var index *Index
+	var parts []string
 	for _, part := range rows {
 		if index == nil || index.Name != part["name"] {
 			index = &Index{Name: part["name"], Primary: part.is("is_primary")}
 			r.Uniques = append(r.Uniques, index)
+			parts = nil
 		}
+		parts = append(parts, cmp.Or(part["expression"], Quote(r.Dialect, part["col"])+" "+part["prefix_length"]))
+		index.definition = cmp.Or(part["definition"], "("+strings.Join(parts, ", ")+")")
+		index.collations = append(index.collations, part["ordering"])
 		index.Partial = index.Partial || part["expression"] != "" || part["col"] == ""
 		for _, name := range append(r.mentioned(part["expression"]), part["col"]) {
 			if name != "" && !slices.Contains(index.Columns, name) {

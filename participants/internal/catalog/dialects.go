@@ -33,7 +33,7 @@ func (r *reader) readMySQL(ctx context.Context) {
 			c.Default = sql.NullString{String: from["initial"], Valid: from.is("has_default") && !from.is("is_expression")}
 		}
 	}
-	r.addUniques(r.query(ctx, `SELECT index_name AS name, index_name = 'PRIMARY' AS is_primary, column_name AS col /*!80013 , expression AS expression */
+	r.addUniques(r.query(ctx, `SELECT index_name AS name, index_name = 'PRIMARY' AS is_primary, column_name AS col, sub_part AS prefix_length /*!80013 , expression AS expression */
 		FROM information_schema.statistics`+own+" AND non_unique = 0 ORDER BY index_name, seq_in_index", r.Schema, r.Name))
 	r.addForeignKeys(r.query(ctx, `SELECT constraint_name AS name, column_name AS col, referenced_table_schema AS parent_schema, referenced_table_name AS parent, referenced_column_name AS parent_col
 		FROM information_schema.key_column_usage`+own+" AND referenced_table_name IS NOT NULL ORDER BY constraint_name, ordinal_position", r.Schema, r.Name))
@@ -57,9 +57,12 @@ func (r *reader) readSQLite(ctx context.Context) {
 		pk > 0 AND NOT EXISTS (SELECT 1 FROM pragma_index_list(?1) WHERE origin = 'pk') AS is_serial FROM pragma_table_xinfo(?1)`, r.Name) {
 		r.addColumn(from)
 	}
-	r.addUniques(r.query(ctx, "SELECT 'PRIMARY' AS name, 1 AS is_primary, name AS col FROM pragma_table_info(?) WHERE pk > 0 ORDER BY pk", r.Name))
-	r.addUniques(r.query(ctx, `SELECT l.name AS name, i.name AS col, CASE WHEN l.partial OR i.name IS NULL THEN (SELECT sql FROM sqlite_master WHERE name = l.name) END AS expression
-		FROM pragma_index_list(?) l JOIN pragma_index_info(l.name) i WHERE l."unique" AND l.origin <> 'pk' ORDER BY l.name, i.seqno`, r.Name))
+	r.addUniques(r.query(ctx, `SELECT 'PRIMARY' AS name, 1 AS is_primary, c.name AS col,
+			(SELECT i.coll FROM pragma_index_list(?1) l JOIN pragma_index_xinfo(l.name) i WHERE l.origin = 'pk' AND i.name = c.name) AS ordering
+		FROM pragma_table_info(?1) c WHERE pk > 0 ORDER BY pk`, r.Name))
+	r.addUniques(r.query(ctx, `SELECT l.name AS name, i.name AS col, CASE WHEN l.partial OR i.name IS NULL THEN (SELECT sql FROM sqlite_master WHERE name = l.name) END AS expression,
+			(SELECT sql FROM sqlite_master WHERE name = l.name) AS definition, i.coll AS ordering
+		FROM pragma_index_list(?) l JOIN pragma_index_xinfo(l.name) i WHERE l."unique" AND i."key" AND l.origin <> 'pk' ORDER BY l.name, i.seqno`, r.Name))
 	r.addForeignKeys(r.query(ctx, `SELECT k.id AS name, k."from" AS col, k."table" AS parent, COALESCE(k."to", (SELECT name FROM pragma_table_info(k."table") WHERE pk = k.seq + 1)) AS parent_col
 		FROM pragma_foreign_key_list(?) k ORDER BY k.id, k.seq`, r.Name))
 	r.addExpressions(found[0]["sql"])

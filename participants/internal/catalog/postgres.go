@@ -23,7 +23,9 @@ func (r *reader) readPostgreSQL(ctx context.Context) {
 	r.readPostgreSQLMembers(ctx, id)
 	r.addUniques(r.query(ctx, withFamily+`SELECT c.relname::text AS name, i.indisprimary AND i.indrelid = $1::text::oid AS is_primary, a.attname::text AS col,
 			concat_ws(' ', pg_get_expr(i.indexprs, i.indrelid), pg_get_expr(i.indpred, i.indrelid),
-				CASE WHEN i.indisexclusion OR NOT i.indisvalid OR i.indrelid <> $1::text::oid THEN '1' END) AS expression
+				CASE WHEN i.indisexclusion OR NOT i.indisvalid OR i.indrelid <> $1::text::oid THEN '1' END) AS expression,
+			CASE WHEN i.indisexclusion THEN 'EXCLUDE' ELSE pg_get_indexdef(i.indexrelid) END AS definition,
+			(SELECT o.collname::text FROM pg_collation o WHERE o.oid = i.indcollation[k] AND NOT o.collisdeterministic) AS ordering
 		FROM family f JOIN pg_index i ON i.indrelid = f.id JOIN pg_class c ON c.oid = i.indexrelid CROSS JOIN generate_series(0, i.indnkeyatts - 1) k
 			LEFT JOIN pg_attribute a ON a.attrelid = i.indrelid AND a.attnum = i.indkey[k]
 		WHERE (i.indisunique OR i.indisexclusion) AND (f.id = $1::text::oid OR NOT c.relispartition) ORDER BY c.relname, c.oid, k`, id))

@@ -90,23 +90,29 @@ const (
 	errLocked     = barrier.Cause("locked")
 )
 
-func (t *table) branch(name string) replicated.Branch[state, payload] {
+// planBranch returns a branch that carries out the plan in its payload.
+func planBranch(check func(state, payload) error) replicated.Branch[state, payload] {
 	return replicated.Branch[state, payload]{
 		Effect: func(p payload) branch.Held {
 			return branch.Held{Account: p.Plan.Account, Amount: p.Plan.Amount, Currency: p.Plan.Currency, Debit: p.Plan.Debit}
 		},
-		Check: func(s state, p payload) error {
-			if name == closeBranch {
-				return t.layout.Load().checkClosing(s)
-			}
-			return t.layout.Load().checkTry(s, p.Plan)
-		},
-		Try:           func(s *state, p payload) { s.try(p.Plan) },
-		Cancel:        func(s *state, p payload) { s.cancel(p.Plan) },
-		Confirm:       func(s *state, p payload) { s.confirm(p.Plan) },
-		Closes:        name == closeBranch,
-		RequireGlobal: slices.Contains(builtinBranches, name),
+		Check:   check,
+		Try:     func(s *state, p payload) { s.try(p.Plan) },
+		Cancel:  func(s *state, p payload) { s.cancel(p.Plan) },
+		Confirm: func(s *state, p payload) { s.confirm(p.Plan) },
 	}
+}
+
+func (t *table) branch(name string) replicated.Branch[state, payload] {
+	b := planBranch(func(s state, p payload) error {
+		if name == closeBranch {
+			return t.layout.Load().checkClosing(s)
+		}
+		return t.layout.Load().checkTry(s, p.Plan)
+	})
+	b.Closes = name == closeBranch
+	b.RequireGlobal = slices.Contains(builtinBranches, name)
+	return b
 }
 
 func (l *layout) checkClosing(s state) error {

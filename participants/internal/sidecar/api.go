@@ -32,7 +32,7 @@ const (
 )
 
 // APIPaths are the routes that an application's certificate may call.
-var APIPaths = []string{"/accounts", "/adoption", "/balances", "/ids", "/openapi.json"}
+var APIPaths = []string{"/accounts", "/adoption", "/balances", "/ids", "/openapi.json", "/tables"}
 
 //go:embed openapi.json
 var openAPI []byte
@@ -41,13 +41,11 @@ var openAPI []byte
 func (s *Sidecar) Handler() http.Handler {
 	mux := http.NewServeMux()
 	mux.Handle("/", s.participant.Handler())
-	mux.Handle("POST /accounts", s.route(s.open))
-	mux.Handle("GET /accounts/{id}", s.route(s.read))
-	mux.Handle("POST /accounts/{id}/close", s.route(s.close))
-	mux.Handle("PATCH /accounts/{id}", s.route(s.edit))
-	mux.Handle("POST /ids", s.route(s.newID))
-	mux.Handle("POST /adoption", s.route(s.adopt))
-	mux.Handle("GET /balances", s.route(s.balances))
+	if s.config.hasTables() {
+		s.routeRows(mux)
+	} else {
+		s.routeAccounts(mux)
+	}
 	mux.Handle("GET /healthz", s.route(func(*http.Request) (any, error) { return "ok", nil }))
 	mux.Handle("GET /readyz", s.route(s.ready))
 	mux.Handle("GET /metrics", s.metrics.handler())
@@ -57,6 +55,16 @@ func (s *Sidecar) Handler() http.Handler {
 		return nil, problem(http.StatusForbidden, "a browser sent the request on behalf of another site; nothing was changed")
 	}))
 	return s.metrics.count(sameOrigin.Handler(mux))
+}
+
+func (s *Sidecar) routeAccounts(mux *http.ServeMux) {
+	mux.Handle("POST /accounts", s.route(s.open))
+	mux.Handle("GET /accounts/{id}", s.route(s.read))
+	mux.Handle("POST /accounts/{id}/close", s.route(s.close))
+	mux.Handle("PATCH /accounts/{id}", s.route(s.edit))
+	mux.Handle("POST /ids", s.route(s.newID))
+	mux.Handle("POST /adoption", s.route(s.adopt))
+	mux.Handle("GET /balances", s.route(s.balances))
 }
 
 // route gives the SDK's errors their statuses.
@@ -194,16 +202,20 @@ type accountView struct {
 func (s *Sidecar) read(r *http.Request) (any, error) {
 	ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
 	defer cancel()
-	view := accountView{ID: r.PathValue("id"), Row: map[string]any{}}
-	if err := s.layout().key.check(view.ID); err != nil {
+	id := r.PathValue("id")
+	if err := s.layout().key.check(id); err != nil {
 		return nil, err
 	}
-	row, failedRegion, err := s.readOpen(ctx, view.ID)
+	row, failedRegion, err := s.readOpen(ctx, id)
 	if err != nil {
 		return nil, err
 	}
-	view.FailedRegion = failedRegion
-	for _, col := range s.config.columns {
+	return s.config.view(id, row, failedRegion), nil
+}
+
+func (c *Config) view(id string, row state, failedRegion string) accountView {
+	view := accountView{ID: id, Row: map[string]any{}, FailedRegion: failedRegion}
+	for _, col := range c.columns {
 		if col.isOwned(row) {
 			view.Row[col.name] = col.answer(row)
 		} else if col.Adopt {
@@ -213,10 +225,10 @@ func (s *Sidecar) read(r *http.Request) (any, error) {
 			view.Unsettled = append(view.Unsettled, col.name)
 		}
 	}
-	if s.config.Lock != "" {
-		view.Row[s.config.Lock] = row.Lock
+	if c.Lock != "" {
+		view.Row[c.Lock] = row.Lock
 	}
-	return view, nil
+	return view
 }
 
 // readOpen is readAtHome for an account that must be open.
@@ -242,16 +254,23 @@ func (s *Sidecar) readAtHome(ctx context.Context, id string) (row *state, failed
 		return row, "", err
 	}
 	values, err := s.Coordinator.Read(ctx, &client.ReadRequest{Participant: s.Name, Accounts: []string{id}})
-	switch {
-	case err != nil || len(values) != 1:
+	if err != nil || len(values) != 1 {
 		return nil, "", problem(http.StatusServiceUnavailable, "the coordinator did not read participant %s: %v", s.Name, err)
-	case values[0].GetError() != "":
-		return nil, "", problem(http.StatusServiceUnavailable, "region %s is the home of account %q and could not be read: %s", values[0].GetRegion(), id, values[0].GetError())
-	case len(values[0].GetValue()) == 0:
-		return nil, "", problem(http.StatusServiceUnavailable, "account %q is moving to region %s", id, values[0].GetRegion())
 	}
-	err = json.Unmarshal(values[0].GetValue(), &row)
+	row, err = stateIn(values[0])
 	return row, values[0].GetFailedRegion(), err
+}
+
+// stateIn returns no state if the account is not open.
+func stateIn(value *client.AccountValue) (row *state, _ error) {
+	switch {
+	case value.GetError() != "":
+		return nil, problem(http.StatusServiceUnavailable, "region %s is the home of account %q and could not be read: %s", value.GetRegion(), value.GetAccount(), value.GetError())
+	case len(value.GetValue()) == 0:
+		return nil, problem(http.StatusServiceUnavailable, "account %q is moving to region %s", value.GetAccount(), value.GetRegion())
+	}
+	err := json.Unmarshal(value.GetValue(), &row)
+	return row, err
 }
 
 // readLocally is readAtHome without a coordinator.

@@ -95,15 +95,21 @@ func (s *Sidecar) execute(ctx context.Context, name, id string, replace map[stri
 	}
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	url := "lockstep://" + s.Name + "/" + name
-	tx, err := s.Coordinator.Execute(ctx, client.Tx{
-		Gid: "{" + slottag.Of(slot.Of(id)) + "}" + strings.TrimPrefix(name, "sidecar/") + "-" + rand.Text(), Options: client.Options{Durability: client.Global},
-		Branches: []client.Branch{{ID: "1", Account: id, Payload: body, Try: url + "/try", Confirm: url + "/confirm", Cancel: url + "/cancel"}},
-	}, client.Settled)
+	gid := "{" + slottag.Of(slot.Of(id)) + "}" + strings.TrimPrefix(name, "sidecar/") + "-" + rand.Text()
+	tx, err := s.Coordinator.Execute(ctx, s.transaction(gid, name, id, body), client.Settled)
 	if err != nil {
 		return tx, problem(http.StatusServiceUnavailable, "the outcome is not known; repeat the request: %v", err)
 	}
 	return tx, nil
+}
+
+// transaction has one branch of this sidecar.
+func (s *Sidecar) transaction(gid, name, account string, payload []byte) client.Tx {
+	url := "lockstep://" + s.Name + "/" + name
+	return client.Tx{
+		Gid: gid, Options: client.Options{Durability: client.Global},
+		Branches: []client.Branch{{ID: "1", Account: account, Payload: payload, Try: url + "/try", Confirm: url + "/confirm", Cancel: url + "/cancel"}},
+	}
 }
 
 func (s *Sidecar) requireCoordinator(purpose string) error {

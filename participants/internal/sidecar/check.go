@@ -9,6 +9,8 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strconv"
+	"strings"
 
 	"github.com/lockstep-tx/lockstep/participants/internal/catalog"
 	"github.com/lockstep-tx/lockstep/participants/internal/sqlformat"
@@ -20,17 +22,40 @@ import (
 
 // Check is the check of the sidecar's start. It also reads every row and entry, and tries each branch.
 func Check(ctx context.Context, c *Config, db *sql.DB, d sqldb.Dialect) (Findings, error) {
-	l, err := checkedLayout(ctx, c, db, d, true)
+	var layouts []*layout
+	for _, own := range c.perTable() {
+		l, err := checkedLayout(ctx, own, db, d, true)
+		if err != nil {
+			return nil, err
+		}
+		layouts = append(layouts, l)
+	}
+	var err error
+	switch first := layouts[0]; {
+	case !c.hasTables() && first.isUsable:
+		err = errors.Join(first.checkHistoryKeys(ctx, db), rehearsal{first, db}.run(ctx))
+	case c.hasTables() && findingsOf(layouts).refusal() == nil:
+		err = (&rowRehearsal{db: db, layouts: layouts}).run(ctx)
+	}
 	if err != nil {
 		return nil, err
 	}
-	if l.isUsable {
-		if err := errors.Join(l.checkHistoryKeys(ctx, db), rehearsal{l, db}.run(ctx)); err != nil {
-			return nil, err
+	findings := findingsOf(layouts)
+	slices.SortStableFunc(findings, func(a, b Finding) int { return cmp.Compare(b.Severity, a.Severity) })
+	return findings, nil
+}
+
+// findingsOf names the table in each finding of a file with tables.
+func findingsOf(layouts []*layout) (all Findings) {
+	for _, l := range layouts {
+		for _, f := range l.findings {
+			if l.isMember() && !strings.Contains(f.Text, strconv.Quote(l.Table)) && !strings.HasPrefix(f.Text, "branch ") {
+				f.Text = fmt.Sprintf("table %q: %s", l.Table, f.Text)
+			}
+			all.add(f.Severity, "%s", f.Text)
 		}
 	}
-	slices.SortStableFunc(l.findings, func(a, b Finding) int { return cmp.Compare(b.Severity, a.Severity) })
-	return l.findings, nil
+	return all
 }
 
 // dataCheck adds to the findings of a layout that is not in use yet.
@@ -52,6 +77,10 @@ func checkedLayout(ctx context.Context, c *Config, db *sql.DB, d sqldb.Dialect, 
 	if check.last, err = l.readListing(ctx, db); err != nil {
 		return nil, err
 	}
+	if check.last != nil && check.last.Owner != l.owner() {
+		l.refuseOtherOwner(check.last.Owner)
+		return l, nil
+	}
 	if shared, err := check.sharedIDs(ctx); err != nil {
 		return nil, err
 	} else if len(shared) > 0 {
@@ -61,21 +90,32 @@ func checkedLayout(ctx context.Context, c *Config, db *sql.DB, d sqldb.Dialect, 
 	if err := check.unvalidated(ctx); err != nil {
 		return nil, err
 	}
-	if err := errors.Join(check.privileges(ctx), check.rows(ctx)); err != nil {
+	if err := errors.Join(check.privileges(ctx), check.rowPrivileges(ctx), check.rows(ctx)); err != nil {
 		return nil, err
 	}
 	isInUse, err := l.hasAccounts(ctx, db)
 	switch {
 	case err != nil:
 		return nil, err
+	case isInUse && l.isMember() && check.last == nil: // The table is new in the file.
+		return l, check.otherNames(ctx)
 	case isInUse:
 		return l, errors.Join(check.accounts(ctx), check.holds(ctx), check.postings(ctx))
 	}
 	return l, check.otherNames(ctx)
 }
 
+// refuseOtherOwner keeps two participants from one table. Each would let the same balance be spent.
+func (l *layout) refuseOtherOwner(owner string) {
+	other := "a sidecar whose file has the key table"
+	if owner != "" {
+		other = fmt.Sprintf("the file with the name %q", owner)
+	}
+	l.findings.add(Refusal, "table %q belongs to %s, which keeps its own accounts of the rows; use that file, or stop it and copy the rows to a new table", l.Table, other)
+}
+
 func (l *layout) hasAccounts(ctx context.Context, db *sql.DB) (found bool, _ error) {
-	err := l.eachPage(ctx, db, func(_ *sql.Tx, page recordPage) error {
+	err := l.eachPageOfFile(ctx, db, func(_ *sql.Tx, page recordPage) error {
 		found = len(page) > 0
 		return errEnough
 	})
@@ -119,6 +159,10 @@ func (c dataCheck) rows(ctx context.Context) error {
 		for _, f := range c.fields {
 			cause = cmp.Or(cause, f.requireReadable(row))
 		}
+		if c.isMember() && cause == nil {
+			_, cause = c.linksOf(id, row)
+			cause = cmp.Or(cause, c.checkID(id))
+		}
 		for _, limit := range c.limits {
 			isInRow := !slices.ContainsFunc(slices.Collect(maps.Keys(limit.signs)), func(key string) bool { return c.fieldOf[key] == nil })
 			if cause == nil && limit.room(row.Columns) < 0 && isInRow {
@@ -152,6 +196,8 @@ func (c dataCheck) otherNames(ctx context.Context) error {
 			c.findings.add(Warning, "the database has accounts of %q, but no such table; if you have renamed it to %q, undo that, because its records and holds stay with the old name", name, c.Table)
 		case err != nil:
 			return err
+		case t.SQL() == c.sql.SQL() && c.isMember():
+			c.refuseOtherOwner("")
 		case t.SQL() == c.sql.SQL():
 			c.findings.add(Refusal, "the records and holds of this table are stored under the name %q; write it so in the key table", name)
 		}
@@ -165,8 +211,9 @@ func (c dataCheck) holds(ctx context.Context) error {
 	err := c.records().Holds(ctx, c.db, func(hold replicated.Posting, encoded json.RawMessage) {
 		var p payload
 		failure = cmp.Or(failure, json.Unmarshal(encoded, &p))
+		_, isOwn := c.rowID(hold.Account)
 		switch unknown := c.checkKnownColumns(p.Plan); {
-		case reported[hold.Name]:
+		case reported[hold.Name], !isOwn:
 		case !slices.Contains(c.servedBranches(), hold.Name):
 			c.findings.add(Refusal, "transaction %q has an open hold of branch %q, which the file does not list, so it could not end; list that name under retired_branches", hold.Gid, hold.Name)
 		case unknown != nil:

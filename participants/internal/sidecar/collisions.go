@@ -17,6 +17,9 @@ func (l *layout) explainRejection(ctx context.Context, tx *sql.Tx, c change, rej
 	if c.Before != nil { // Two rows may have exchanged their values.
 		remedy = "give one of the two accounts another value, or " + remedy
 	}
+	if l.isMember() {
+		remedy = "it is written when the change of that row arrives; if none does, run lockstep drift run"
+	}
 	mayCollide := false
 	for _, index := range l.sql.Uniques {
 		if mayCollide = mayCollide || index.Partial; index.Partial {

@@ -27,6 +27,10 @@ const (
 
 // Config is a checked file.
 type Config struct {
+	// Name and Tables replace Table and the keys that describe it; see tablesfile.go.
+	Name   string               `yaml:"name"`
+	Tables map[string]tableSpec `yaml:"tables"`
+
 	Table string `yaml:"table"`
 	ID    names  `yaml:"id"`
 	// IDs says who keeps generated ids apart; see ids.go.
@@ -62,11 +66,20 @@ type Config struct {
 	columns       []*column
 	byName, byKey map[string]*column
 	limits        []limit
+
+	// members are those of a file with tables, parents first. A member has its file, its links and its rule for due rows.
+	members []*Config
+	file    *Config
+	links   []link
+	due     *dueRule
 }
 
 func (c *Config) index() {
 	for _, name := range c.order {
 		col := c.Columns[name].named(name)
+		if c.isMember() { // A quantity is summed from a state alone, which must therefore tell the tables apart.
+			col.key = c.Table + "." + col.key
+		}
 		c.columns = append(c.columns, col)
 		put(&c.byName, name, col)
 		put(&c.byKey, col.key, col)
@@ -104,11 +117,18 @@ func parse(text []byte) (*Config, error) {
 	}
 	var more any
 	if err := decoder.Decode(&more); more != nil || err != nil && !errors.Is(err, io.EOF) {
-		return nil, errors.New("text follows the first YAML document; a sidecar serves one table")
+		return nil, errors.New("text follows the first YAML document; list several tables under the key tables")
 	}
-	var ordered struct{ Columns, Branches, Conserved yaml.Node }
+	var ordered struct{ Columns, Branches, Conserved, Tables yaml.Node }
 	if err := yaml.Unmarshal(text, &ordered); err != nil {
 		return nil, err
+	}
+	if c.hasTables() {
+		err := errors.Join(checkFilled(&ordered.Tables, "tables"), checkFilled(&ordered.Branches, "branches"), checkFilled(&ordered.Conserved, "conserved"))
+		if err != nil {
+			return nil, err
+		}
+		return &c, c.compileTables()
 	}
 	for i := 0; i < len(ordered.Columns.Content); i += 2 {
 		c.order = append(c.order, ordered.Columns.Content[i].Value)
@@ -127,11 +147,17 @@ func parse(text []byte) (*Config, error) {
 // checkFilled rejects a key without a value in a column or a branch. It would read as no bound, or as no change.
 func checkFilled(node *yaml.Node, path ...string) (err error) {
 	const entryDepth = 2 // A column or a branch may itself be empty.
-	if node.Tag == "!!null" && len(path) > entryDepth {
+	isTablesColumn := len(path) == 4 && path[0] == "tables" && path[2] == "columns"
+	if node.Tag == "!!null" && len(path) > entryDepth && !isTablesColumn {
 		return fmt.Errorf("line %d: %s has no value", node.Line, strings.Join(path, "."))
 	}
 	for i := 0; node.Kind == yaml.MappingNode && i < len(node.Content); i += 2 {
 		err = errors.Join(err, checkFilled(node.Content[i+1], append(slices.Clip(path), node.Content[i].Value)...))
+	}
+	if node.Kind == yaml.SequenceNode && path[len(path)-1] == "rows" {
+		for _, row := range node.Content {
+			err = errors.Join(err, checkFilled(row, path...))
+		}
 	}
 	return err
 }
@@ -176,6 +202,17 @@ func claim(key, name string, taken map[string]bool) error {
 }
 
 func (c *Config) checkTable() error {
+	errs := []error{c.checkColumns()}
+	if c.Name != "" {
+		errs = append(errs, errors.New("name: it belongs to a file with the key tables"))
+	}
+	if c.AccountField == "" || strings.Contains(c.AccountField, ".") {
+		errs = append(errs, errors.New("account_field: it must name a top-level field of the payloads"))
+	}
+	return errors.Join(errs...)
+}
+
+func (c *Config) checkColumns() error {
 	taken := map[string]bool{}
 	errs := []error{checkName("table", c.Table)}
 	if len(c.ID) == 0 || len(c.ID) > maxKeyColumns {
@@ -190,10 +227,7 @@ func (c *Config) checkTable() error {
 	if strings.Contains("."+strings.ToLower(c.Table), ".lockstep_") {
 		errs = append(errs, errors.New("table: the prefix lockstep_ is reserved"))
 	}
-	if c.AccountField == "" || strings.Contains(c.AccountField, ".") {
-		errs = append(errs, errors.New("account_field: it must name a top-level field of the payloads"))
-	}
-	if len(c.Columns) == 0 || len(c.Columns) > maxColumns {
+	if len(c.Columns) == 0 && !c.isMember() || len(c.Columns) > maxColumns {
 		errs = append(errs, fmt.Errorf("columns: list 1 to %d columns", maxColumns))
 	}
 	for _, col := range c.columns {
@@ -246,7 +280,13 @@ func (c *Config) compileBranches() (err error) {
 		if !branchName.MatchString(name) || name == closeBranch || name == "lockstep" || name == "accounts" {
 			err = errors.Join(err, fmt.Errorf("branches: %.80q must be lower-case letters, digits and hyphens, and not close, accounts or lockstep", name))
 		}
-		if t := c.Branches[name]; !t.isEmpty() {
+		switch t := c.Branches[name]; {
+		case t.isEmpty():
+		case c.hasTables():
+			err = errors.Join(err, t.compileRows(c, "branches."+name))
+		case t.Rows != nil:
+			err = errors.Join(err, fmt.Errorf("branches.%s.rows: it needs a file with the key tables", name))
+		default:
 			err = errors.Join(err, t.compile(c, "branches."+name))
 		}
 	}

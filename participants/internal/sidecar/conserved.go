@@ -1,6 +1,7 @@
 package sidecar
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -16,6 +17,9 @@ type quantity struct {
 	Columns     []string `yaml:"columns"`
 	IssuedBy    []string `yaml:"issued_by"`
 	DestroyedBy []string `yaml:"destroyed_by"`
+
+	// keys are those of the columns.
+	keys []string
 }
 
 func (c *Config) checkConserved() (err error) {
@@ -25,13 +29,18 @@ func (c *Config) checkConserved() (err error) {
 			err = errors.Join(err, fmt.Errorf("%s.columns: list at least one", key))
 		}
 		taken := map[string]bool{}
+		var first *column
 		for _, column := range q.Columns {
-			col, unlisted := c.counter(key+".columns", column)
+			col, unlisted := c.conservedColumn(key+".columns", column)
 			err = errors.Join(err, unlisted, claim(key+".columns", column, taken))
-			if first := c.byName[q.Columns[0]]; col != nil && first != nil && col.scale() != first.scale() {
+			if first = cmp.Or(first, col); col != nil && col.scale() != first.scale() {
 				err = errors.Join(err, fmt.Errorf("%s.columns: %s and %s must have the same scale", key, first.name, col.name))
 			}
+			if col != nil {
+				q.keys = append(q.keys, col.key)
+			}
 		}
+		c.Conserved[name] = q
 		for _, branch := range slices.Concat(q.IssuedBy, q.DestroyedBy) {
 			if _, isListed := c.Branches[branch]; !isListed && !slices.Contains(c.RetiredBranches, branch) {
 				err = errors.Join(err, fmt.Errorf("%s: the file lists no branch %.80q", key, branch))
@@ -45,8 +54,8 @@ func (c *Config) checkConserved() (err error) {
 func (c *Config) quantities() (all map[string]replicated.Quantity[state]) {
 	for name, q := range c.Conserved {
 		sum := func(s state) (sum int64) {
-			for _, column := range q.Columns {
-				sum += s.Columns[c.byName[column].key]
+			for _, key := range q.keys {
+				sum += s.Columns[key]
 			}
 			return sum
 		}
@@ -58,7 +67,7 @@ func (c *Config) quantities() (all map[string]replicated.Quantity[state]) {
 
 func (c *Config) isConserved(col *column) bool {
 	for _, q := range c.Conserved {
-		if slices.Contains(q.Columns, col.name) {
+		if slices.Contains(q.keys, col.key) {
 			return true
 		}
 	}

@@ -21,6 +21,10 @@ func (l *layout) checkConstraints() {
 		l.judgeCheck(check)
 	}
 	for _, index := range l.sql.Uniques {
+		if l.isMember() {
+			l.checkUniqueIndex(index)
+			continue
+		}
 		if catalog.HasAll(index.Columns, l.key.names()) {
 			continue
 		}
@@ -85,11 +89,12 @@ func (c *Config) fileAddsTo(col *column) bool {
 			return true
 		}
 	}
-	return false
+	return slices.ContainsFunc(c.ownRows(), func(row *rowTemplate) bool { return row.Changes.Try[col.name]+row.Changes.Confirm[col.name] != "" })
 }
 
 func (l *layout) judgeCheck(check catalog.Check) {
 	l.mayRejectCounters = l.mayRejectCounters || check.Unvalidated // It rejects every update of an older row that breaks it.
+	l.rowChecks = append(l.rowChecks, check)
 	var counters []*field
 	for _, name := range check.Columns {
 		switch f := l.fieldNamed(name); {
@@ -107,6 +112,7 @@ func (l *layout) judgeCheck(check catalog.Check) {
 	mayChange := slices.ContainsFunc(counters, func(f *field) bool { return l.needsApp() != "" || l.fileAddsTo(f.column) })
 	switch {
 	case isUnderstood && missing < 0:
+		l.rowChecks = l.rowChecks[:len(l.rowChecks)-1]
 		l.admitted = append(l.admitted, required...)
 	case !mayChange, slices.Contains(l.AllowConstraints, check.Name):
 		l.requireFixed(checkKind, check.Name, check.Columns)

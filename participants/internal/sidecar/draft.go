@@ -102,6 +102,8 @@ func isIndexed(t *catalog.Table, name string) bool {
 
 func isFlag(c *catalog.Column) bool { return strings.HasPrefix(strings.ToLower(c.Type), "tinyint(1)") }
 
+type noBalanceError struct{ error }
+
 func guessCounters(ctx context.Context, db *sql.DB, t *catalog.Table) ([]string, error) {
 	var counters, numbers []string
 	for _, c := range t.Columns {
@@ -120,8 +122,8 @@ func guessCounters(ctx context.Context, db *sql.DB, t *catalog.Table) ([]string,
 	}
 	balance := clearBalance(counters)
 	if balance == "" {
-		return nil, fmt.Errorf("no column of %q is clearly the balance; name the amounts with --counters, the balance first, or pass --no-counters. "+
-			"A counter must be an integer or a decimal, and the candidates are %q", t.Name, numbers)
+		return nil, noBalanceError{fmt.Errorf("no column of %q is clearly the balance; name the amounts with --counters, the balance first, or pass --no-counters. "+
+			"A counter must be an integer or a decimal, and the candidates are %q", t.Name, numbers)}
 	}
 	return slices.Insert(slices.DeleteFunc(counters, func(name string) bool { return name == balance }), 0, balance), nil
 }
@@ -160,7 +162,7 @@ func (c *Config) draftColumns(t *catalog.Table, counters []string) error {
 		}
 	}
 	c.index()
-	return c.checkTable()
+	return c.checkColumns()
 }
 
 func draftDescriptive(t *catalog.Table, c *catalog.Column) column {
@@ -206,10 +208,10 @@ func (c *Config) draftBounds(ctx context.Context, db *sql.DB, d sqldb.Dialect) e
 			}
 		}
 	}
-	first := l.fields[0]
-	if !first.isCounter() || first.Min != nil {
+	if len(l.fields) == 0 || !l.fields[0].isCounter() || l.fields[0].Min != nil {
 		return nil
 	}
+	first := l.fields[0]
 	negative, err := l.selectIDs(ctx, db, " AND "+first.quoted+" < 0 LIMIT 1")
 	if len(negative) == 0 {
 		first.Min = &bound{text: "0"}
@@ -239,25 +241,34 @@ func (m *mapping) add(name string, value any) *mapping {
 	return m
 }
 
-func (c *Config) encodeDraft() ([]byte, error) {
-	var file, columns mapping
+func (c *Config) draftedColumns() *mapping {
+	columns := new(mapping)
 	for _, col := range c.columns {
 		written := c.Columns[col.name]
 		written.Min, written.Max = col.Min, col.Max
 		columns.add(col.name, written)
 	}
+	return columns
+}
+
+func (c *Config) encodeDraft() ([]byte, error) {
+	var file mapping
 	file.add("table", c.Table).add("id", c.ID)
 	if c.IDs != "" {
 		file.add("ids", c.IDs)
 	}
-	file.add("account_field", c.AccountField).add("use_defaults", true).add("columns", &columns)
+	file.add("account_field", c.AccountField).add("use_defaults", true).add("columns", c.draftedColumns())
 	if err := c.draftBranches(&file); err != nil {
 		return nil, err
 	}
+	return file.encode()
+}
+
+func (m *mapping) encode() ([]byte, error) {
 	text := bytes.NewBufferString("# A draft. Review the counters, their scales and bounds, and the branches before you adopt the table. See docs/reference/sidecar.md.\n")
 	encoder := yaml.NewEncoder(text)
 	encoder.SetIndent(2)
-	err := errors.Join(file.err, encoder.Encode(file.node()), encoder.Close())
+	err := errors.Join(m.err, encoder.Encode(m.node()), encoder.Close())
 	return text.Bytes(), err
 }
 

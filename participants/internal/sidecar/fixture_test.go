@@ -172,7 +172,7 @@ func (s *site) want(route, body string, status int, text string, headers ...stri
 	if w.Code != status || !strings.Contains(w.Body.String(), text) {
 		s.t.Fatalf("%s %s: %d %s, want %d with %q", route, body, w.Code, w.Body, status, text)
 	}
-	if strings.HasPrefix(path, "/accounts") || path == "/adoption" || path == "/ids" || path == "/balances" {
+	if strings.HasPrefix(path, "/accounts") && !s.config.hasTables() || strings.HasPrefix(path, "/tables") || path == "/adoption" || path == "/ids" || path == "/balances" {
 		described, _, err := s.document.FindRoute(r)
 		must(s.t, err)
 		must(s.t, openapi3filter.ValidateResponse(s.t.Context(), (&openapi3filter.ResponseValidationInput{

@@ -61,11 +61,17 @@ func (l *layout) guard(records string) []trigger {
 		{event: "UPDATE", condition: joinEach(guarded, " OR ", (*field).isChanged), message: "change the listed columns through the sidecar; the row may have changed since it was loaded"},
 		{event: "DELETE", condition: "NOT " + l.isOldRowClosed(records), message: "close the account through the sidecar before you delete its row"},
 	}
+	truncation := "close each account through the sidecar, and then delete its row"
+	if l.isMember() {
+		truncation = "delete the row through a branch"
+		all[1] = trigger{event: "DELETE", condition: "1 = 1", message: truncation}
+		all = append(all, trigger{event: "INSERT", condition: "1 = 1", message: "insert the row through a branch"})
+	}
 	if l.IDs == idsBySidecar {
 		all = append(all, trigger{event: "INSERT", condition: "1 = 1", message: "create the row through the sidecar, with POST /ids and POST /accounts"})
 	}
 	if l.dialect.Dialect == barrier.PostgreSQL {
-		all = append(all, trigger{event: "TRUNCATE", condition: "1 = 1", message: "close each account through the sidecar, and then delete its row"})
+		all = append(all, trigger{event: "TRUNCATE", condition: "1 = 1", message: truncation})
 	}
 	for i, t := range all {
 		all[i].name = guardPrefix + strings.ToLower(t.event) + "_" + digest(l.sql.Name + strings.Replace(t.condition, records, anyRecords, 1))[:12]
@@ -150,7 +156,18 @@ func (l *layout) checkGuard() {
 }
 
 // GuardStatements returns the statements that install the guard, bring it up to date, or remove it. There are none if that is done.
-func GuardStatements(ctx context.Context, c *Config, db *sql.DB, d sqldb.Dialect, remove bool) ([]string, error) {
+func GuardStatements(ctx context.Context, c *Config, db *sql.DB, d sqldb.Dialect, remove bool) (all []string, _ error) {
+	for _, own := range c.perTable() {
+		statements, err := guardTable(ctx, own, db, d, remove)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, statements...)
+	}
+	return all, nil
+}
+
+func guardTable(ctx context.Context, c *Config, db *sql.DB, d sqldb.Dialect, remove bool) ([]string, error) {
 	l, err := readLayout(ctx, c, db, d)
 	switch {
 	case err != nil:
@@ -166,7 +183,7 @@ func GuardStatements(ctx context.Context, c *Config, db *sql.DB, d sqldb.Dialect
 	}
 	if last, err := l.readListing(ctx, db); err != nil {
 		return nil, err
-	} else if isInUse && last == nil {
+	} else if isInUse && last == nil && !l.isMember() {
 		return nil, errors.New("lockstep_listing shows no sidecar of this release for the table, and the guard would reject an older one's confirms; upgrade every sidecar first")
 	}
 	records, err := l.findRecords(ctx, db)

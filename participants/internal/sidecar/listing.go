@@ -24,10 +24,19 @@ type listing struct {
 	// Columns has the SQL names by key. A column that the sidecar does not update has none.
 	Columns  map[string][]string `json:"columns"`
 	Branches []string            `json:"branches"`
+	// Owner is the name of a file with tables.
+	Owner string `json:"owner,omitempty"`
+}
+
+func (c *Config) owner() string {
+	if c.isMember() {
+		return c.file.Name
+	}
+	return ""
 }
 
 func (l *layout) listing(last *listing) listing {
-	now := listing{ID: l.key.names(), Columns: map[string][]string{}, Branches: l.servedBranches()}
+	now := listing{ID: l.key.names(), Columns: map[string][]string{}, Branches: l.servedBranches(), Owner: l.owner()}
 	for _, col := range l.columns {
 		now.Columns[col.key] = nil
 		if last != nil && !col.isStored() { // Until the column is dropped, a sidecar with the earlier file may start again.

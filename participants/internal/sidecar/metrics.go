@@ -16,10 +16,11 @@ import (
 
 // metrics has no label with a client's text. Coordinators count the branch calls.
 type metrics struct {
-	registry *prometheus.Registry
-	plans    *prometheus.CounterVec
-	planning *prometheus.HistogramVec
-	requests *prometheus.CounterVec
+	registry    *prometheus.Registry
+	plans       *prometheus.CounterVec
+	planning    *prometheus.HistogramVec
+	requests    *prometheus.CounterVec
+	dueFailures *prometheus.CounterVec
 }
 
 func newMetrics(db *sql.DB) *metrics {
@@ -27,10 +28,11 @@ func newMetrics(db *sql.DB) *metrics {
 	registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}), collectors.NewDBStatsCollector(db, "sidecar"))
 	with := promauto.With(registry)
 	return &metrics{
-		registry: registry,
-		plans:    with.NewCounterVec(prometheus.CounterOpts{Name: "lockstep_sidecar_plans_total", Help: "Plans that were asked of the file or the application."}, []string{"branch", "outcome"}),
-		planning: with.NewHistogramVec(prometheus.HistogramOpts{Name: "lockstep_sidecar_plan_seconds", Help: "Time to make a plan."}, []string{"branch"}),
-		requests: with.NewCounterVec(prometheus.CounterOpts{Name: "lockstep_sidecar_requests_total", Help: "HTTP requests from coordinators and applications."}, []string{"code"}),
+		registry:    registry,
+		plans:       with.NewCounterVec(prometheus.CounterOpts{Name: "lockstep_sidecar_plans_total", Help: "Plans that were asked of the file or the application."}, []string{"branch", "outcome"}),
+		planning:    with.NewHistogramVec(prometheus.HistogramOpts{Name: "lockstep_sidecar_plan_seconds", Help: "Time to make a plan."}, []string{"branch"}),
+		requests:    with.NewCounterVec(prometheus.CounterOpts{Name: "lockstep_sidecar_requests_total", Help: "HTTP requests from coordinators and applications."}, []string{"code"}),
+		dueFailures: with.NewCounterVec(prometheus.CounterOpts{Name: "lockstep_sidecar_due_failures_total", Help: "Runs for due rows that were refused."}, []string{"table"}),
 	}
 }
 

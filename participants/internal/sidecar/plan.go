@@ -2,6 +2,7 @@ package sidecar
 
 import (
 	"cmp"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -10,6 +11,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
+	"github.com/lockstep-tx/lockstep/region/plans"
 )
 
 // This file says which plans are valid. It decides that once, when a plan is made, so a later change of the file cannot stop a confirm.
@@ -38,6 +40,12 @@ type plan struct {
 	Append map[string]fields `json:"append,omitempty"`
 	// Refuse is the reason to refuse the try.
 	Refuse string `json:"refuse,omitempty"`
+	// Part is the number of a plans.Part, in a file with tables. The first part has the digest of all, so that it is never taken
+	// for the repeat of another plan's.
+	Part  int    `json:"lockstep_part,omitempty"`
+	Whole string `json:"whole,omitempty"`
+	// Expect replaces Require in a delete, whose entry is kept. It has digests of the values.
+	Expect map[string]string `json:"expect,omitempty"`
 
 	// version is the application's. It is stamped on the plan's JSON, and no entry stores it.
 	version string
@@ -46,6 +54,17 @@ type plan struct {
 type replacement struct {
 	From string `json:"from"`
 	To   string `json:"to"`
+}
+
+// stamped returns the plan as a coordinator stores it.
+func (p plan) stamped(fileVersion string) (json.RawMessage, error) {
+	encoded, err := json.Marshal(p)
+	if err != nil {
+		return nil, err
+	}
+	version := plans.Version{"file": fileVersion, "application": p.version}
+	maps.DeleteFunc(version, func(_, declared string) bool { return declared == "" })
+	return version.Stamp(encoded)
 }
 
 // complete checks a plan from the application or the file, and fills in what it may leave out.

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -21,12 +20,8 @@ func invalid(format string, args ...any) error {
 	return fmt.Errorf("%w: %w", barrier.ErrInvalid, fmt.Errorf(format, args...))
 }
 
-// plan is the branch.Planner.
-func (s *Sidecar) plan(ctx context.Context, request branch.PlanRequest) (json.RawMessage, error) {
-	if _, isListed := s.config.Branches[request.Name]; !isListed && !slices.Contains(s.config.servedBranches(), request.Name) {
-		return nil, invalid("the file lists no branch %.80q", request.Name)
-	}
-	object, err := decodeObject(request.Payload)
+func decodePayload(text []byte) (map[string]any, error) {
+	object, err := decodeObject(text)
 	if err != nil {
 		return nil, invalid("payload: %w", err)
 	}
@@ -34,6 +29,18 @@ func (s *Sidecar) plan(ctx context.Context, request branch.PlanRequest) (json.Ra
 		if strings.EqualFold(name, plans.Field) { // The decoder of a payload ignores case, so this field would replace the plan.
 			return nil, invalid("the payload's field %s is reserved", plans.Field)
 		}
+	}
+	return object, nil
+}
+
+// plan is the branch.Planner.
+func (s *Sidecar) plan(ctx context.Context, request branch.PlanRequest) (json.RawMessage, error) {
+	if _, isListed := s.config.Branches[request.Name]; !isListed && !slices.Contains(s.config.servedBranches(), request.Name) {
+		return nil, invalid("the file lists no branch %.80q", request.Name)
+	}
+	object, err := decodePayload(request.Payload)
+	if err != nil {
+		return nil, err
 	}
 	account, isText := object[s.config.AccountField].(string)
 	if !isText {
@@ -122,6 +129,9 @@ func (s *Sidecar) newPlan(ctx context.Context, request branch.PlanRequest, accou
 	}
 	began := time.Now()
 	defer func() { s.metrics.notePlan(request.Name, time.Since(began), err) }()
+	if err := s.config.Branches[request.Name].checkPayload(object, s.config.AccountField); err != nil {
+		return nil, invalid("payload: %w", err)
+	}
 	var p plan
 	written, err := s.write(ctx, request, object)
 	if errors.Is(err, branch.ErrUnavailable) || errors.Is(err, barrier.ErrInvalid) {
@@ -136,22 +146,12 @@ func (s *Sidecar) newPlan(ctx context.Context, request branch.PlanRequest, accou
 	if err != nil {
 		return nil, invalid("the plan of branch %s: %w", request.Name, err)
 	}
-	encoded, err := json.Marshal(p)
-	if err != nil {
-		return nil, err
-	}
-	version := plans.Version{"file": s.config.Version, "application": p.version}
-	maps.DeleteFunc(version, func(_, declared string) bool { return declared == "" })
-	return version.Stamp(encoded)
+	return p.stamped(s.config.Version)
 }
 
 // write returns a plan as the file or the application has written it.
 func (s *Sidecar) write(ctx context.Context, request branch.PlanRequest, object map[string]any) (map[string]any, error) {
-	t := s.config.Branches[request.Name]
-	if err := t.checkPayload(object, s.config.AccountField); err != nil {
-		return nil, invalid("payload: %w", err)
-	}
-	if !t.isEmpty() {
+	if t := s.config.Branches[request.Name]; !t.isEmpty() {
 		return t.evaluate(object)
 	}
 	body, err := s.application.ask(ctx, request.Name, request.Payload)

@@ -105,14 +105,8 @@ func (r rehearsal) evaluatePlan(t *template, payload map[string]any) (plan, erro
 
 // post makes the writes of a try and its confirm.
 func (r rehearsal) post(ctx context.Context, tx *sql.Tx, p plan, isEmpty bool) error {
-	setUp := map[barrier.Dialect]string{barrier.PostgreSQL: "SET CONSTRAINTS ALL IMMEDIATE", barrier.SQLite: createWriter}[r.dialect.Dialect]
-	if setUp != "" {
-		if _, err := tx.ExecContext(ctx, setUp); err != nil {
-			return err
-		}
-	}
-	return r.pastGuard(ctx, tx, func() error {
-		row, err := r.sampleRow(ctx, tx, p.Account, isEmpty)
+	return r.asSidecar(ctx, tx, func() error {
+		row, err := r.sampleRow(ctx, tx, p.Account, isEmpty, state{})
 		if err != nil {
 			return err
 		}
@@ -123,6 +117,17 @@ func (r rehearsal) post(ctx context.Context, tx *sql.Tx, p plan, isEmpty bool) e
 	})
 }
 
+// asSidecar runs writes with the settings of the sidecar's own transactions.
+func (r rehearsal) asSidecar(ctx context.Context, tx *sql.Tx, write func() error) error {
+	setUp := map[barrier.Dialect]string{barrier.PostgreSQL: "SET CONSTRAINTS ALL IMMEDIATE", barrier.SQLite: createWriter}[r.dialect.Dialect]
+	if setUp != "" {
+		if _, err := tx.ExecContext(ctx, setUp); err != nil {
+			return err
+		}
+	}
+	return r.pastGuard(ctx, tx, write)
+}
+
 func (r rehearsal) sampleID() string {
 	parts := make([]sql.NullString, len(r.key))
 	for i, f := range r.key {
@@ -131,11 +136,11 @@ func (r rehearsal) sampleID() string {
 	return r.key.join(parts)
 }
 
-// sampleRow inserts the row if the table is empty.
-func (r rehearsal) sampleRow(ctx context.Context, tx *sql.Tx, id string, isEmpty bool) (row state, _ error) {
+// sampleRow inserts the row if the table is empty. It invents the values that row lacks.
+func (r rehearsal) sampleRow(ctx context.Context, tx *sql.Tx, id string, isEmpty bool, row state) (state, error) {
 	if isEmpty {
 		for _, f := range r.fields {
-			if mayBeLeftOut := !f.sql.NotNull || f.CopyOnly && f.sql.HasDefault; isDescriptive(f) && !mayBeLeftOut {
+			if mayBeLeftOut := !f.sql.NotNull || f.CopyOnly && f.sql.HasDefault; isDescriptive(f) && !mayBeLeftOut && row.Texts[f.key] == "" {
 				row.setText(f.key, replicated.NewValue(f.sampleValue()))
 			}
 			row.markAdopted(f.column)

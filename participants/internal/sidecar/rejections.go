@@ -31,11 +31,17 @@ type parent struct {
 	fields []*field
 	// query selects the parent's row.
 	query string
+	// isListed means that the file has the parent. Its record then decides a try, because this region's row may lag.
+	isListed bool
 }
 
 func (l *layout) findParents(ctx context.Context, db *sql.DB) error {
 	for _, key := range l.sql.ForeignKeys {
 		p := parent{ForeignKey: key}
+		if listed := l.listedParent(key); listed != nil {
+			p.isListed = true
+			l.checkForeignKey(key, listed)
+		}
 		var conditions []string
 		for i, name := range key.Columns {
 			if f := l.fieldNamed(name); f != nil {
@@ -60,7 +66,7 @@ func (l *layout) findParents(ctx context.Context, db *sql.DB) error {
 		if !canAsk || len(p.fields) > 1 || p.fields[0].isCounter() {
 			l.requireFixed("foreign key", key.Name, key.Columns)
 		}
-		if key.Parent != l.sql.SQL() {
+		if key.Parent != l.sql.SQL() && !p.isListed {
 			l.findings.add(Warning, "%q refers to %s, which this sidecar does not replicate; create each parent row in every region first, and restore that table in a region that has lost its disks", key.Columns, key.Parent)
 		}
 	}
@@ -126,13 +132,19 @@ func (p parent) require(ctx context.Context, q bulk.Querier, args ...any) error 
 	if found, err := hasRow(ctx, q, p.query, args...); err != nil || found {
 		return err
 	}
+	if p.isListed {
+		return fmt.Errorf("%w: its parent in %s has not arrived in this region", errRejected, p.Parent)
+	}
 	return fmt.Errorf("%w: the foreign key on %s has no parent in this region; insert the row of %s with %s = %s",
 		errRejected, strings.Join(p.Columns, ", "), p.Parent, strings.Join(p.ParentColumns, ", "), joinEach(args, ", ", describeValue))
 }
 
 // requireParents takes the arguments of a new row by their columns.
-func (l *layout) requireParents(ctx context.Context, tx *sql.Tx, row map[*field]any) error {
+func (l *layout) requireParents(ctx context.Context, tx bulk.Querier, row map[*field]any, alsoListed bool) error {
 	for _, p := range l.parents {
+		if p.isListed && !alsoListed {
+			continue
+		}
 		var args []any
 		isOwnParent := p.Parent == l.sql.SQL()
 		for i, f := range p.fields {
@@ -162,8 +174,13 @@ func (l *layout) requireStorable(ctx context.Context, q bulk.Querier, f *field, 
 			return fmt.Errorf("%w: the constraint %q does not admit %.80q in %s", errRejected, check.Name, f.plain(value), f.name)
 		}
 	}
+	return l.requireParentsOf(ctx, q, f, value, false)
+}
+
+// requireParentsOf checks the foreign keys of one column whose parents the file lists, or the others.
+func (l *layout) requireParentsOf(ctx context.Context, q bulk.Querier, f *field, value string, areListed bool) error {
 	for _, p := range l.parents {
-		if slices.Equal(p.fields, []*field{f}) {
+		if slices.Equal(p.fields, []*field{f}) && p.isListed == areListed {
 			if err := p.require(ctx, q, f.argument(value)); err != nil {
 				return err
 			}
@@ -178,7 +195,7 @@ func (f *field) checksOf(value string) []catalog.Check {
 		return f.checks
 	}
 	survives := "HEX(CONVERT(CONVERT(" + f.quoted + " USING " + f.sql.Charset + ") USING utf8mb4)) = HEX(" + f.quoted + ")"
-	return append(slices.Clip(f.checks), catalog.Check{Name: "CHARACTER SET " + f.sql.Charset, Expression: survives})
+	return append(slices.Clip(f.checks), catalog.Check{Name: "CHARACTER SET " + f.sql.Charset, Expression: survives, Columns: []string{f.sql.Name}})
 }
 
 // typedPlaceholder makes an argument compare as the column does.
@@ -186,7 +203,7 @@ func (f *field) typedPlaceholder() string {
 	switch {
 	case f.dialect == barrier.PostgreSQL:
 		return "CAST($1 AS " + f.sql.Type + ")"
-	case f.Type == numberType:
+	case f.Type == numberType, f.Type == decimalType:
 		return "CAST(? AS DECIMAL(65, 30))"
 	case f.sql.Collation != "" && f.sql.Charset == "":
 		return "CONVERT(? USING utf8mb4) COLLATE " + f.sql.Collation
@@ -198,18 +215,82 @@ func (f *field) typedPlaceholder() string {
 	return f.placeholder
 }
 
+// admitRow returns errRejected if the database would reject a new row for another reason than a link.
+func (l *layout) admitRow(ctx context.Context, q bulk.Querier, id string, values state) error {
+	columns, args, err := l.newRow(id, values)
+	if err != nil {
+		return err
+	}
+	row := map[*field]any{}
+	for i, f := range columns {
+		row[f] = args[i]
+	}
+	checks := l.rowChecks
+	for _, f := range l.fields {
+		if isDescriptive(f) {
+			checks = slices.Concat(checks, f.checksOf(f.text(values))[len(f.checks):])
+		}
+	}
+	for _, check := range checks {
+		if err := l.requireCheck(ctx, q, check, row); err != nil {
+			return err
+		}
+	}
+	return l.requireParents(ctx, q, row, false)
+}
+
+// requireCheck passes a constraint with a column that the row leaves to the database.
+func (l *layout) requireCheck(ctx context.Context, q bulk.Querier, check catalog.Check, row map[*field]any) error {
+	var selected []string
+	var args []any
+	for _, name := range check.Columns {
+		f := l.fieldNamed(name)
+		arg, isGiven := row[f]
+		if !isGiven {
+			return nil
+		}
+		args = append(args, arg)
+		selected = append(selected, strings.Replace(f.typedPlaceholder(), "$1", fmt.Sprint("$", len(args)), 1)+" AS "+f.quoted)
+	}
+	if len(args) == 0 {
+		return nil
+	}
+	query := "SELECT 1 FROM (SELECT " + strings.Join(selected, ", ") + ") AS " + l.quote(l.sql.Name) + " WHERE NOT (" + check.Expression + "\n)"
+	if isBroken, err := hasRow(ctx, q, query, args...); err != nil && !sqlformat.IsRejectedValue(err) {
+		return fmt.Errorf("evaluate the constraint %q: %w", check.Name, err)
+	} else if isBroken || err != nil {
+		return fmt.Errorf("%w: the constraint %q does not admit the row", errRejected, check.Name)
+	}
+	return nil
+}
+
+// replacesValues takes a payload that the SDK has encoded, so there is no other spelling.
+func replacesValues(encoded string) bool { return strings.Contains(encoded, `"replace":`) }
+
+func decodePlan(k barrier.BranchKey, encoded string) (plan, error) {
+	var p payload
+	if err := json.Unmarshal([]byte(encoded), &p); err != nil {
+		return plan{}, fmt.Errorf("decode the plan of branch %s of %s: %w", k.Branch, k.Gid, err)
+	}
+	return p.Plan, nil
+}
+
 // Admit implements projection.Rows.
 func (t *table) Admit(ctx context.Context, tx *sql.Tx, k barrier.BranchKey, encoded string) error {
 	l := t.layout.Load()
-	if !strings.Contains(encoded, `"replace":`) && !l.restrictsHistory() { // The SDK has encoded it, so there is no other spelling.
+	if !replacesValues(encoded) && !l.restrictsHistory() {
 		return nil
 	}
-	var p payload
-	if err := json.Unmarshal([]byte(encoded), &p); err != nil {
-		return fmt.Errorf("decode the plan of branch %s of %s: %w", k.Branch, k.Gid, err)
+	p, err := decodePlan(k, encoded)
+	if err != nil {
+		return err
 	}
-	err := l.admitHistory(ctx, tx, k, p.Plan)
-	for key, r := range p.Plan.Replace {
+	return l.admitPlan(ctx, tx, k, p)
+}
+
+func (l *layout) admitPlan(ctx context.Context, tx *sql.Tx, k barrier.BranchKey, p plan) error {
+	err := l.admitHistory(ctx, tx, k, p)
+	for key, r := range p.Replace {
 		if f := l.fieldOf[key]; f != nil && err == nil {
 			err = l.requireStorable(ctx, tx, f, r.To)
 		}

@@ -29,6 +29,8 @@ type layout struct {
 	// admitted is what the columns' types and constraints require of the counters.
 	admitted []inequality
 	parents  []parent
+	// rowChecks are the constraints that the file's bounds do not imply. A new row is checked against them.
+	rowChecks []catalog.Check
 	// hasUniqueKey means that an index keeps two rows from sharing an id.
 	hasUniqueKey bool
 	// mayRejectCounters means that a constraint which admitted does not describe could reject an update of counters.
@@ -170,7 +172,10 @@ func (l *layout) fieldNamed(name string) *field {
 
 func (l *layout) checkKey() {
 	if !l.hasUniqueKey {
-		l.findings.add(Obstacle, "no unique index of %q covers the id %q, so two rows could share an account; list all columns of the primary key under id, or add a unique index", l.Table, l.key.names())
+		l.findings.add(l.insertSeverity(), "no unique index of %q covers the id %q, so two rows could share an account; list all columns of the primary key under id, or add a unique index", l.Table, l.key.names())
+	}
+	if l.isMember() { // An insert is refused if any region has used its id.
+		return
 	}
 	for _, f := range l.key {
 		if f.sql.Serial && l.IDs == "" {
@@ -183,6 +188,14 @@ func (l *layout) checkKey() {
 	if l.IDs == idsBySidecar && (len(l.key) > 1 || l.key[0].sql.Class != catalog.Integer) {
 		l.findings.add(Refusal, "ids: sidecar requires a key of one integer column; remove it, and use random ids such as UUIDs")
 	}
+}
+
+// insertSeverity is that of a problem with inserts. In a file with tables, they are confirms.
+func (l *layout) insertSeverity() Severity {
+	if l.isMember() {
+		return Refusal
+	}
+	return Obstacle
 }
 
 func looksGenerated(c *catalog.Column) bool {
@@ -209,7 +222,7 @@ func (l *layout) checkColumns() {
 	}
 	for _, name := range left {
 		if needsValue(l.sql.Column(name)) {
-			l.findings.add(Obstacle, "column %q is NOT NULL without a default, and is not listed, so no row can arrive from another region; list it, or give it a default in the database", name)
+			l.findings.add(l.insertSeverity(), "column %q is NOT NULL without a default, and is not listed, so no row can arrive from another region; list it, or give it a default in the database", name)
 		}
 	}
 	for _, f := range l.fields {

@@ -50,8 +50,11 @@ type Options struct {
 // Sidecar is one process. It is safe for concurrent use.
 type Sidecar struct {
 	Options
-	config      *Config
+	config *Config
+	// tables has all of the file's tables, and table the first. rows is nil unless the file has the key tables.
+	tables      []*table
 	table       *table
+	rows        *rowPlanner
 	ids         idRange
 	participant *branch.Participant
 	accounts    *replicated.Accounts[state]
@@ -64,7 +67,14 @@ type Sidecar struct {
 // Open checks the tables against the file, creates Lockstep's own, and registers the branches with p.
 func Open(ctx context.Context, c *Config, p *branch.Participant, o Options) (_ *Sidecar, err error) {
 	db, dialect := p.Barrier().DB(), sqldb.Dialect{Dialect: p.Barrier().Dialect()}
-	s := &Sidecar{Options: o, config: c, table: &table{db: db, log: o.Log}, ids: idRange{turn: make(chan struct{}, 1)}, participant: p, promises: promises{db, dialect}}
+	s := &Sidecar{Options: o, config: c, ids: idRange{turn: make(chan struct{}, 1)}, participant: p, promises: promises{db, dialect}}
+	for _, own := range c.perTable() {
+		s.tables = append(s.tables, &table{config: own, db: db, log: o.Log})
+	}
+	s.table = s.tables[0]
+	if c.hasTables() && o.Coordinator == nil {
+		return nil, errors.New("a file with tables requires --coordinator")
+	}
 	switch address, name := cmp.Or(o.App, c.App), c.needsApp(); {
 	case address != "":
 		if s.application, err = newApplication(address); err != nil {
@@ -72,11 +82,6 @@ func Open(ctx context.Context, c *Config, p *branch.Participant, o Options) (_ *
 		}
 	case name != "":
 		return nil, fmt.Errorf("branches.%s: it has no plan in the file, so the key app or the flag --app is required", name)
-	}
-	if o.CreateTables {
-		if err := createTables(ctx, c, db, dialect); err != nil {
-			return nil, err
-		}
 	}
 	if err := s.check(ctx, dialect); err != nil {
 		return nil, err
@@ -87,79 +92,117 @@ func Open(ctx context.Context, c *Config, p *branch.Participant, o Options) (_ *
 	if err := s.homes.note(ctx, p.Barrier()); err != nil {
 		return nil, err
 	}
-	accounts := replicated.Table[state]{Name: c.Table, ReadAll: s.table.readAll, Projection: s.table, Posted: s.table.posted, Erase: c.erase}
-	accounts.Conserved, accounts.StrictTries = c.quantities(), true
-	if slices.ContainsFunc(c.columns, func(col *column) bool { return col.key != col.name }) {
-		accounts.Columns = s.table.differences
-	}
-	accounts.CheckEveryPosting = o.CheckEveryPosting
-	if s.accounts, err = replicated.New(ctx, p, accounts); err != nil {
+	s.metrics = newMetrics(db)
+	if err := s.serveAccounts(ctx); err != nil {
 		return nil, err
 	}
-	for _, name := range c.servedBranches() {
-		replicated.Handle(s.accounts, name, s.table.branch(name))
-	}
-	s.metrics = newMetrics(db)
-	p.OfferPlans(s.plan)
 	p.ReportInvariants(s.invariants)
 	return s, nil
+}
+
+func (s *Sidecar) serveAccounts(ctx context.Context) (err error) {
+	c := s.config
+	accounts := replicated.Table[state]{Name: c.StoredName(), Conserved: c.quantities(), StrictTries: true, CheckEveryPosting: s.CheckEveryPosting}
+	planner, branchOf := s.plan, s.table.branch
+	if c.hasTables() {
+		set := &tableSet{db: s.table.db, all: s.tables}
+		s.rows = &rowPlanner{sidecar: s, tables: set, adoption: &rowAdoption{sidecar: s, tables: set}}
+		set.answer = s.rows.adoption.answer
+		planner, branchOf = s.rows.plan, set.branch
+		accounts.ReadAll, accounts.Projection, accounts.Columns, accounts.Erase = set.readAll, set, set.differences, eraseRow
+		// An account that lacks a posting may lack a claim or a child, so it must stop more than debits.
+		accounts.OpenOnUse, accounts.RequireComplete = true, true
+	} else {
+		accounts.ReadAll, accounts.Projection, accounts.Posted, accounts.Erase = s.table.readAll, s.table, s.table.posted, c.erase
+		if slices.ContainsFunc(c.columns, func(col *column) bool { return col.key != col.name }) {
+			accounts.Columns = s.table.differences
+		}
+	}
+	if s.accounts, err = replicated.New(ctx, s.participant, accounts); err != nil {
+		return err
+	}
+	for _, name := range c.servedBranches() {
+		replicated.Handle(s.accounts, name, branchOf(name))
+	}
+	s.participant.OfferPlans(planner)
+	return nil
 }
 
 func (s *Sidecar) layout() *layout { return s.table.layout.Load() }
 
 func (s *Sidecar) check(ctx context.Context, d sqldb.Dialect) error {
-	l, err := checkedLayout(ctx, s.config, s.table.db, d, false)
-	if err != nil {
-		return fmt.Errorf("check table %q: %w", s.config.Table, err)
+	var layouts []*layout
+	for _, t := range s.tables {
+		if s.CreateTables {
+			if err := createTables(ctx, t.config, t.db, d); err != nil {
+				return err
+			}
+		}
+		l, err := checkedLayout(ctx, t.config, t.db, d, false)
+		if err != nil {
+			return fmt.Errorf("check table %q: %w", t.config.Table, err)
+		}
+		layouts = append(layouts, l)
 	}
-	if err := l.findings.refusal(); err != nil {
+	if err := findingsOf(layouts).refusal(); err != nil {
 		return err
 	}
-	s.use(l)
-	if err := s.table.migrate(ctx); err != nil {
-		return fmt.Errorf("prepare the tables lockstep_listing and lockstep_replaced: %w", err)
+	for i, t := range s.tables {
+		t.use(layouts[i])
+		if err := t.migrate(ctx); err != nil {
+			return fmt.Errorf("prepare the tables lockstep_listing and lockstep_replaced: %w", err)
+		}
 	}
 	return nil
 }
 
 // use logs the findings that are new.
-func (s *Sidecar) use(l *layout) {
-	before := s.table.layout.Swap(l)
+func (t *table) use(l *layout) {
+	before := t.layout.Swap(l)
 	for _, f := range l.findings {
 		if before == nil || !slices.Contains(before.findings, f) {
-			s.Log.Warn(f.Text, "severity", f.Severity.String())
+			t.log.Warn(f.Text, "severity", f.Severity.String(), "table", l.Table)
 		}
 	}
 }
 
 // refresh follows a migration. It also takes a layout that would be refused at the start, because the open holds must end.
-func (s *Sidecar) refresh(ctx context.Context) error {
+func (s *Sidecar) refresh(ctx context.Context) (failures error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	l, err := readLayout(ctx, s.config, s.table.db, s.layout().dialect)
-	if err != nil {
-		return err
+	for _, t := range s.tables {
+		switch l, err := readLayout(ctx, t.config, t.db, t.layout.Load().dialect); {
+		case err != nil:
+			failures = errors.Join(failures, err)
+		case !l.isUsable:
+			failures = errors.Join(failures, l.findings.refusal())
+		default:
+			t.use(l)
+		}
 	}
-	if !l.isUsable {
-		return l.findings.refusal()
-	}
-	s.use(l)
-	return nil
+	return failures
 }
 
 // refreshInterval is short while the file expects a rename, because calls fail from the rename until the next refresh.
 func (c *Config) refreshInterval() time.Duration {
-	if slices.ContainsFunc(c.columns, func(col *column) bool { return len(col.SQLNames) > 1 }) {
-		return 250 * time.Millisecond
+	for _, own := range c.perTable() {
+		if slices.ContainsFunc(own.columns, func(col *column) bool { return len(col.SQLNames) > 1 }) {
+			return 250 * time.Millisecond
+		}
 	}
 	return 10 * time.Second
 }
 
 // Run does the background work until ctx ends.
 func (s *Sidecar) Run(ctx context.Context) {
-	var retries sync.WaitGroup
-	defer retries.Wait()
-	retries.Go(func() { s.retryRows(ctx) })
+	var jobs sync.WaitGroup
+	defer jobs.Wait()
+	jobs.Go(func() { s.retryRows(ctx) })
+	for _, t := range s.tables {
+		if t.config.due != nil {
+			jobs.Go(func() { newDueSweep(s, t).run(ctx) })
+		}
+	}
 	expiry, homes := time.NewTicker(time.Minute), time.NewTicker(promiseLifetime)
 	defer expiry.Stop()
 	defer homes.Stop()
@@ -202,10 +245,9 @@ func (s *Sidecar) retryRows(ctx context.Context) {
 func (s *Sidecar) invariants(ctx context.Context, _ func(string) bool) (branch.Invariants, error) {
 	const maxReported = 100
 	faulty := firstn.New[string](maxReported)
-	l := s.layout()
-	err := l.eachPage(ctx, s.table.db, func(_ *sql.Tx, page recordPage) error {
+	err := s.layout().eachPageOfFile(ctx, s.table.db, func(_ *sql.Tx, page recordPage) error {
 		for _, a := range page {
-			if found := l.violations(a.Current); len(found) > 0 {
+			if found := s.violations(a.ID, a.Current); len(found) > 0 {
 				faulty.Add(a.ID, "account "+a.ID+": "+strings.Join(found, "; "))
 			}
 		}
@@ -216,4 +258,14 @@ func (s *Sidecar) invariants(ctx context.Context, _ func(string) bool) (branch.I
 		violations["more accounts"] = fmt.Sprintf("%d more accounts are beyond a bound or have two values", n)
 	}
 	return branch.Invariants{Violations: violations}, err
+}
+
+func (s *Sidecar) violations(account string, current state) []string {
+	if s.rows == nil {
+		return s.layout().violations(current)
+	}
+	if t, _ := s.rows.tables.find(account); t != nil && current.exists() {
+		return t.layout.Load().violations(current)
+	}
+	return nil
 }

@@ -23,6 +23,7 @@ const idsPerStatement = 100
 
 // table implements projection.Table.
 type table struct {
+	config *Config
 	db     *sql.DB
 	log    *slog.Logger
 	layout atomic.Pointer[layout]
@@ -116,15 +117,17 @@ func (l *layout) scan(ctx context.Context, q bulk.Querier, clause string, args [
 
 // List implements projection.Rows.
 func (t *table) List(ctx context.Context, q bulk.Querier, after *string, limit int) ([]string, error) {
-	l := t.layout.Load()
-	var clause string
-	var args []any
+	return t.layout.Load().listWhere(ctx, q, "", nil, after, limit)
+}
+
+// listWhere is List with a further condition, which starts with AND.
+func (l *layout) listWhere(ctx context.Context, q bulk.Querier, clause string, args []any, after *string, limit int) ([]string, error) {
 	if after != nil {
 		if len(l.key.split(*after)) != len(l.key) {
 			return nil, invalid("the cursor %.80q is not a key of %q", *after, l.Table)
 		}
-		clause, args = l.key.follows(l.key.arguments(*after))
-		clause = " AND " + clause
+		follows, key := l.key.follows(l.key.arguments(*after))
+		clause, args = clause+" AND "+follows, slices.Concat(args, key)
 	}
 	// A bare name could mean the selected text instead of the column.
 	order := joinEach(l.key, ", ", func(f *field) string { return "t." + f.quoted })
@@ -145,7 +148,7 @@ func (l *layout) selectIDs(ctx context.Context, q bulk.Querier, clause string, a
 }
 
 func (l *layout) records() replicated.Stored[state] {
-	return replicated.Stored[state]{Dialect: l.dialect, Name: l.Table}
+	return replicated.Stored[state]{Dialect: l.dialect, Name: l.StoredName()}
 }
 
 type recordPage = []replicated.StoredAccount[state]
@@ -153,8 +156,31 @@ type recordPage = []replicated.StoredAccount[state]
 // errEnough ends eachPage early.
 var errEnough = errors.New("no further page is needed")
 
-// eachPage visits the records. tx reads the page's snapshot.
+// eachPage visits the records of the table's rows, with their ids. tx reads the page's snapshot.
 func (l *layout) eachPage(ctx context.Context, db *sql.DB, visit func(tx *sql.Tx, page recordPage) error) error {
+	return l.eachPageOfFile(ctx, db, func(tx *sql.Tx, page recordPage) error {
+		var own recordPage
+		for _, a := range page {
+			if id, isOwn := l.rowID(a.ID); isOwn && (!l.isMember() || a.Current.exists()) {
+				a.ID = id
+				own = append(own, a)
+			}
+		}
+		return visit(tx, own)
+	})
+}
+
+// rowID returns the id of an account's row, if that belongs to this table.
+func (l *layout) rowID(account string) (id string, isOwn bool) {
+	if !l.isMember() {
+		return account, true
+	}
+	table, id := rowOf(account)
+	return id, table == l.Table
+}
+
+// eachPageOfFile visits the records of all tables in the file, with the names of their accounts.
+func (l *layout) eachPageOfFile(ctx context.Context, db *sql.DB, visit func(tx *sql.Tx, page recordPage) error) error {
 	for after := ""; ; {
 		tx, err := l.dialect.BeginRead(ctx, db)
 		if err != nil {

@@ -29,6 +29,8 @@ type template struct {
 	Require  map[string]string            `yaml:"require"`
 	Append   map[string]map[string]string `yaml:"append"`
 	Refuse   string                       `yaml:"refuse"`
+	// Rows has the changes in a file with tables.
+	Rows []*rowTemplate `yaml:"rows"`
 	// Payload lists the fields that a payload may have besides the account's. Without it, any are accepted.
 	Payload []string `yaml:"payload"`
 	// Sample is the payload with which table check tries the branch. Without it, the check invents one.
@@ -47,7 +49,17 @@ type expression struct {
 }
 
 func (t *template) isEmpty() bool {
-	return t == nil || t.Amount+t.Currency+t.Refuse == "" && len(t.Try)+len(t.Confirm)+len(t.Replace)+len(t.Require)+len(t.Append) == 0
+	return t == nil || t.Refuse == "" && t.Rows == nil && !t.changesRow()
+}
+
+func (t *template) changesRow() bool { return t.Amount+t.Currency != "" || t.changesValues() }
+
+func (t *template) changesValues() bool {
+	return len(t.Try)+len(t.Confirm)+len(t.Replace)+len(t.Require)+len(t.Append) > 0
+}
+
+func newEnv(options ...cel.EnvOption) (*cel.Env, error) {
+	return cel.NewEnv(append([]cel.EnvOption{cel.Variable("payload", cel.MapType(cel.StringType, cel.DynType)), decimalFunction}, options...)...)
 }
 
 // checkPayload refuses a field that the file does not list, because it is probably a misspelled one.
@@ -55,17 +67,21 @@ func (t *template) checkPayload(payload map[string]any, accountField string) err
 	if t == nil || t.Payload == nil {
 		return nil
 	}
+	known := t.Payload
+	if accountField != "" {
+		known = append([]string{accountField}, known...)
+	}
 	for _, name := range slices.Sorted(maps.Keys(payload)) {
-		if name != accountField && !slices.Contains(t.Payload, name) {
-			return fmt.Errorf("unknown field %.80q; the fields are %q", name, append([]string{accountField}, t.Payload...))
+		if !slices.Contains(known, name) {
+			return fmt.Errorf("unknown field %.80q; the fields are %q", name, known)
 		}
 	}
 	return nil
 }
 
 // compile also checks the names of the columns, which do not depend on a payload.
-func (t *template) compile(c *Config, key string) error {
-	env, err := cel.NewEnv(cel.Variable("payload", cel.MapType(cel.StringType, cel.DynType)), decimalFunction)
+func (t *template) compile(c *Config, key string, options ...cel.EnvOption) error {
+	env, err := newEnv(options...)
 	if err != nil {
 		return err
 	}
@@ -139,7 +155,14 @@ func (t *template) add(env *cel.Env, source string, path []string) error {
 
 // evaluate returns a plan as an application would write it. A refusal comes first, so it can guard the other expressions.
 func (t *template) evaluate(payload map[string]any) (map[string]any, error) {
-	result, variables := map[string]any{}, map[string]any{"payload": payload}
+	if t.Rows != nil {
+		return t.evaluateRows(payload, time.Now())
+	}
+	return t.evaluateWith(map[string]any{"payload": payload})
+}
+
+func (t *template) evaluateWith(variables map[string]any) (map[string]any, error) {
+	result := map[string]any{}
 	for _, e := range t.expressions {
 		value, _, err := e.program.Eval(variables)
 		if err != nil && strings.Contains(err.Error(), "no such overload") {

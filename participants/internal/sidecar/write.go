@@ -59,27 +59,37 @@ func (f *field) takesDefault(s state) bool {
 	return !f.isAdopted(s) || f.CopyOnly && f.text(s) == "" && f.sql.NotNull && f.sql.HasDefault
 }
 
-func (l *layout) insert(ctx context.Context, tx *sql.Tx, c change) error {
-	if err := l.key.check(c.ID); err != nil {
-		return err
-	}
-	shown, columns, args := l.show(c.State), slices.Clone(l.key), l.key.arguments(c.ID)
+// newRow returns the columns and the arguments of an insert.
+func (l *layout) newRow(id string, shown state) (columns []*field, args []any, _ error) {
+	columns, args = slices.Clone(l.key), l.key.arguments(id)
 	for _, f := range l.fields {
 		arg := f.argumentOf(shown)
 		if f.takesDefault(shown) {
 			continue
 		}
 		if arg == nil && f.sql.NotNull {
-			return fmt.Errorf("%w: %w", errRejected, f.fitError(""))
+			return nil, nil, fmt.Errorf("%w: %w", errRejected, f.fitError(""))
 		}
 		columns = append(columns, f)
 		args = append(args, arg)
+	}
+	return columns, args, nil
+}
+
+func (l *layout) insert(ctx context.Context, tx *sql.Tx, c change) error {
+	if err := l.key.check(c.ID); err != nil {
+		return err
+	}
+	shown := l.show(c.State)
+	columns, args, err := l.newRow(c.ID, shown)
+	if err != nil {
+		return err
 	}
 	row := map[*field]any{}
 	for i, f := range columns {
 		row[f] = args[i]
 	}
-	if err := l.requireParents(ctx, tx, row); err != nil {
+	if err := l.requireParents(ctx, tx, row, true); err != nil {
 		return err
 	}
 	return l.write(ctx, tx, rowWrite{
@@ -151,6 +161,9 @@ func (t *table) setColumns(ctx context.Context, tx *sql.Tx, l *layout, c change,
 	for _, f := range differing {
 		if isDescriptive(f) {
 			if err := l.requireStorable(ctx, tx, f, f.text(shown)); err != nil {
+				return err
+			}
+			if err := l.requireParentsOf(ctx, tx, f, f.text(shown), true); err != nil {
 				return err
 			}
 		}

@@ -1,0 +1,89 @@
+package sidecar
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/lockstep-tx/lockstep/participants/barrier"
+	"github.com/lockstep-tx/lockstep/participants/internal/catalog"
+)
+
+// This file compares the keys unique and references with the table's constraints. The file must forbid whatever the database would
+// reject, because a committed row would otherwise wait for ever.
+
+// checkUniqueIndex takes an index of a file with tables.
+func (l *layout) checkUniqueIndex(index *catalog.Index) {
+	if slices.Contains(l.AllowConstraints, index.Name) {
+		return
+	}
+	rule, err := l.sql.Uniqueness(index)
+	if err != nil {
+		l.refuseUnlessAllowed(index.Name, "the unique index %q of %q cannot be kept across regions, because %v; replace it by one on whole columns with a binary collation, "+
+			"or drop it and state the rule under unique", index.Name, l.Table, err)
+		return
+	}
+	isKey := catalog.HasAll(rule.Columns, l.key.names()) && !(rule.FoldsCase && slices.ContainsFunc(l.key, isTextual))
+	if isKey || slices.ContainsFunc(l.links, func(k link) bool { return l.covers(k, rule) }) {
+		return
+	}
+	entry := "columns: [" + strings.Join(rule.Columns, ", ") + "]"
+	if rule.FoldsCase {
+		entry += ", ignore_case: true"
+	}
+	if rule.Unless != "" {
+		entry += ", unless: " + rule.Unless
+	}
+	l.refuseUnlessAllowed(index.Name, "the unique index %q of %q could reject a committed row; list its columns, and add {%s} to the table's key unique", index.Name, l.Table, entry)
+}
+
+func isTextual(f *field) bool { return f.Type == textType }
+
+// covers reports whether two rows that the index takes for equal always have the same link.
+func (l *layout) covers(k link, rule catalog.Uniqueness) bool {
+	exemptsMore := k.Unless != "" && l.linked(k.Unless).sql.Name != rule.Unless
+	if k.parent != nil || exemptsMore {
+		return false
+	}
+	return !slices.ContainsFunc(k.Columns, func(name string) bool {
+		f := l.linked(name)
+		return !slices.Contains(rule.Columns, f.sql.Name) || rule.FoldsCase && isTextual(f) && !k.IgnoreCase || f.sql.Class == catalog.Float
+	})
+}
+
+// listedParent returns the member that a foreign key refers to, or nil.
+func (l *layout) listedParent(key *catalog.ForeignKey) *Config {
+	if !l.isMember() {
+		return nil
+	}
+	for _, m := range l.file.members {
+		spellings := []string{catalog.Qualify(l.sql.Dialect, l.sql.Schema, m.Table)}
+		if schema, own, isQualified := strings.Cut(m.Table, "."); isQualified {
+			spellings = append(spellings, catalog.Qualify(l.sql.Dialect, schema, own))
+		} else if l.Table != l.sql.Name { // This table is in another schema, and the parent may be in the default one.
+			spellings = append(spellings, key.Parent[:strings.LastIndexByte(key.Parent, '.')+1]+catalog.Quote(l.sql.Dialect, m.Table))
+		}
+		if slices.ContainsFunc(spellings, func(name string) bool { return l.isSameName(name, key.Parent) }) {
+			return m
+		}
+	}
+	return nil
+}
+
+func (l *layout) isSameName(a, b string) bool {
+	return a == b || l.sql.Dialect != barrier.PostgreSQL && strings.EqualFold(a, b)
+}
+
+// checkForeignKey takes one whose parent is in the file.
+func (l *layout) checkForeignKey(key *catalog.ForeignKey, parent *Config) {
+	if len(key.Columns) > 1 || len(parent.ID) > 1 || !l.isSameName(key.ParentColumns[0], parent.ID[0]) {
+		l.refuseUnlessAllowed(key.Name, "the foreign key %q of %q cannot be kept across regions; let one column refer to the id of %q, or drop it", key.Name, l.Table, parent.Table)
+		return
+	}
+	isDeclared := slices.ContainsFunc(l.links, func(k link) bool {
+		return k.parent == parent && l.linked(k.Columns[0]).sql == l.sql.Column(key.Columns[0])
+	})
+	if !isDeclared {
+		l.refuseUnlessAllowed(key.Name, "the foreign key %q of %q could reject a committed row; list its column, and add {%s: %s} to the table's key references",
+			key.Name, l.Table, key.Columns[0], parent.Table)
+	}
+}
