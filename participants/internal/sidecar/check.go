@@ -90,7 +90,7 @@ func checkedLayout(ctx context.Context, c *Config, db *sql.DB, d sqldb.Dialect, 
 	if err := check.unvalidated(ctx); err != nil {
 		return nil, err
 	}
-	if err := errors.Join(check.privileges(ctx), check.rowPrivileges(ctx), check.rows(ctx)); err != nil {
+	if err := errors.Join(check.privileges(ctx), check.rowPrivileges(ctx), check.referrers(ctx), check.rows(ctx)); err != nil {
 		return nil, err
 	}
 	isInUse, err := l.hasAccounts(ctx, db)

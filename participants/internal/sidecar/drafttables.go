@@ -79,7 +79,9 @@ func (c *Config) draftMember(ctx context.Context, db *sql.DB, d sqldb.Dialect, t
 		return err
 	}
 	for name, col := range c.Columns {
-		isLinked := isIndexed(t, name) && col.Type != rawType && !slices.ContainsFunc(t.Checks, func(check catalog.Check) bool { return len(check.Columns) > 1 })
+		isExchangeable := !t.Column(name).NotNull || col.Type == textType && t.Column(name).Labels == nil
+		isExchangeable = isExchangeable && !slices.ContainsFunc(t.ForeignKeys, func(key *catalog.ForeignKey) bool { return slices.Contains(key.Columns, name) })
+		isLinked := isIndexed(t, name) && isExchangeable && col.Type != rawType && !slices.ContainsFunc(t.Checks, func(check catalog.Check) bool { return len(check.Columns) > 1 })
 		col.Replaceable, col.Editable = col.Editable || isLinked && !col.CopyOnly && !c.byName[name].isCounter(), false
 		c.Columns[name] = col
 	}
@@ -110,7 +112,7 @@ func (c *Config) draftSpec(t *catalog.Table) *mapping {
 	}
 	var references map[string]string
 	for _, key := range t.ForeignKeys {
-		if parent := (&layout{Config: c, sql: t}).listedParent(key); parent != nil && len(key.Columns) == 1 && len(parent.ID) == 1 {
+		if parent := (&layout{Config: c, sql: t}).listed(key.Parent); parent != nil && len(key.Columns) == 1 && len(parent.ID) == 1 {
 			put(&references, t.Column(key.Columns[0]).Name, parent.Table)
 		}
 	}

@@ -1,6 +1,7 @@
 package sidecar
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"database/sql"
@@ -8,6 +9,9 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
+	"time"
+	"uuid"
 
 	"github.com/lockstep-tx/lockstep/participants/internal/catalog"
 	"github.com/lockstep-tx/lockstep/participants/replicated"
@@ -55,7 +59,7 @@ func (t *table) insertUnlinked(ctx context.Context, tx *sql.Tx, inserts []change
 	for _, c := range inserts {
 		texts := maps.Clone(c.State.Texts)
 		for _, k := range l.links {
-			if f := l.linked(k.Columns[0]); k.parent == l.Config && f.Replaceable && f.argument("") == nil && !f.sql.NotNull {
+			if f := l.linked(k.Columns[0]); k.parent == l.Config && f.argument("") == nil && !f.sql.NotNull {
 				delete(texts, f.key)
 			}
 		}
@@ -109,12 +113,11 @@ func (t *table) exchange(ctx context.Context, tx *sql.Tx, changes []change) (map
 func (l *layout) vacate(ctx context.Context, tx *sql.Tx, c change) (*state, error) {
 	row := state{Columns: c.Before.Columns, Texts: maps.Clone(c.Before.Texts)}
 	for _, f := range l.fields {
-		isUnique := slices.ContainsFunc(l.links, func(k link) bool { return k.parent == nil && slices.Contains(k.Columns, f.name) })
-		if !isUnique || f.matches(row, c.State) {
+		if !l.isUnique(f) || f.matches(row, c.State) || l.isReference(f) && f.sql.NotNull {
 			continue
 		}
 		var placeholder state
-		placeholder.setText(f.key, replicated.NewValue(f.placeholderValue()))
+		placeholder.setText(f.key, replicated.NewValue(f.placeholderValue(f.text(row))))
 		if err := l.set(ctx, tx, c.ID, placeholder, []*field{f}); err == nil {
 			row.copyColumn(f.column, placeholder)
 		} else if !errors.Is(err, errRejected) {
@@ -124,19 +127,48 @@ func (l *layout) vacate(ctx context.Context, tx *sql.Tx, c change) (*state, erro
 	return &row, nil
 }
 
-// placeholderValue returns a value that no other row is likely to have.
-func (f *field) placeholderValue() string {
-	text := rand.Text()
+// placeholderValue returns a value that no other row is likely to have. A text keeps its end, which a CHECK may need.
+func (f *field) placeholderValue(current string) string {
+	const daysBefore1980 = 3650
+	random := newIntegerID()
+	moment := time.Unix(1+random%(daysBefore1980*24*60*60), 0).UTC()
+	var text string
 	switch {
 	case !f.sql.NotNull && f.argument("") == nil:
 		return ""
+	case f.Type == uuidType:
+		text = uuid.New().String()
+	case f.Type == timestampType:
+		text = moment.Format(time.RFC3339)
+	case f.Type == dateType:
+		text = moment.Format(time.DateOnly)
 	case f.sql.Class == catalog.Integer:
-		text = fmt.Sprint(f.sql.Most - newIntegerID()%(f.sql.Most/2))
-	case f.sql.Class != catalog.Text:
-		return ""
-	case f.sql.Size > 0:
-		text = text[:min(len(text), f.sql.Size)]
+		text = fmt.Sprint(f.sql.Most - random%(f.sql.Most/2))
+	default:
+		const randomLength = 8
+		runes := []rune(f.plain(current))
+		if f.sql.Size > 0 && len(runes)+randomLength > f.sql.Size {
+			runes = runes[min(randomLength, len(runes)):]
+		}
+		text = strings.ToLower(rand.Text()[:min(randomLength, cmp.Or(f.sql.Size, randomLength))]) + string(runes)
 	}
-	value, _ := f.canonical(text)
-	return value
+	if value, isValid := f.canonical(text); isValid && f.fitError(value) == nil {
+		return value
+	}
+	return current
+}
+
+// warnOfExchanges names the unique columns that have no placeholder.
+func (l *layout) warnOfExchanges() {
+	for _, f := range l.fields {
+		hasForeignKey := slices.ContainsFunc(l.sql.ForeignKeys, func(key *catalog.ForeignKey) bool { return slices.Contains(key.Columns, f.sql.Name) })
+		isRestricted := hasForeignKey || f.sql.Labels != nil || f.Type == booleanType || f.Type == numberType && f.sql.Class != catalog.Integer
+		if f.Replaceable && f.sql.NotNull && isRestricted && l.isUnique(f) {
+			l.findings.add(Obstacle, "two rows that exchange their values of %q could wait for ever in another region; let the column be NULL, or remove replaceable", f.name)
+		}
+	}
+}
+
+func (l *layout) isUnique(f *field) bool {
+	return slices.ContainsFunc(l.links, func(k link) bool { return k.parent == nil && slices.Contains(k.Columns, f.name) })
 }

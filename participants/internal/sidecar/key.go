@@ -25,9 +25,9 @@ var (
 // rowKey has the columns that identify a row.
 type rowKey []*field
 
-func newKeyField(d barrier.Dialect, c *catalog.Column, isComposite bool) *field {
+func newKeyField(d barrier.Dialect, c *catalog.Column, isTyped bool) *field {
 	kind := descriptiveType(c)
-	if !isComposite && c.Class != catalog.Integer && kind != uuidType { // Its ids keep the driver's spelling, as in older releases.
+	if !isTyped && c.Class != catalog.Integer && kind != uuidType { // Its ids keep the driver's spelling, as in older releases.
 		kind = textType
 	}
 	f := newField(d, column{Type: kind}.named(c.Name), c)

@@ -1,6 +1,7 @@
 package sidecar
 
 import (
+	"context"
 	"slices"
 	"strings"
 
@@ -50,8 +51,8 @@ func (l *layout) covers(k link, rule catalog.Uniqueness) bool {
 	})
 }
 
-// listedParent returns the member that a foreign key refers to, or nil.
-func (l *layout) listedParent(key *catalog.ForeignKey) *Config {
+// listed returns the member with a quoted name, or nil.
+func (l *layout) listed(table string) *Config {
 	if !l.isMember() {
 		return nil
 	}
@@ -60,9 +61,9 @@ func (l *layout) listedParent(key *catalog.ForeignKey) *Config {
 		if schema, own, isQualified := strings.Cut(m.Table, "."); isQualified {
 			spellings = append(spellings, catalog.Qualify(l.sql.Dialect, schema, own))
 		} else if l.Table != l.sql.Name { // This table is in another schema, and the parent may be in the default one.
-			spellings = append(spellings, key.Parent[:strings.LastIndexByte(key.Parent, '.')+1]+catalog.Quote(l.sql.Dialect, m.Table))
+			spellings = append(spellings, table[:strings.LastIndexByte(table, '.')+1]+catalog.Quote(l.sql.Dialect, m.Table))
 		}
-		if slices.ContainsFunc(spellings, func(name string) bool { return l.isSameName(name, key.Parent) }) {
+		if slices.ContainsFunc(spellings, func(name string) bool { return l.isSameName(name, table) }) {
 			return m
 		}
 	}
@@ -86,4 +87,18 @@ func (l *layout) checkForeignKey(key *catalog.ForeignKey, parent *Config) {
 		l.refuseUnlessAllowed(key.Name, "the foreign key %q of %q could reject a committed row; list its column, and add {%s: %s} to the table's key references",
 			key.Name, l.Table, key.Columns[0], parent.Table)
 	}
+}
+
+// referrers refuses the foreign keys of unlisted tables if rows are deleted. They would keep an erased row, or cascade.
+func (c dataCheck) referrers(ctx context.Context) error {
+	if !c.isMember() || !c.mayDelete() {
+		return nil
+	}
+	all, err := catalog.Referrers(ctx, c.db, c.sql)
+	for _, key := range all {
+		if c.listed(key.Table) == nil {
+			c.refuseUnlessAllowed(key.Name, "the foreign key %q of %s could keep a deleted row of %q, or cascade; list that table, or drop the key", key.Name, key.Table, c.Table)
+		}
+	}
+	return err
 }

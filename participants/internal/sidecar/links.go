@@ -24,6 +24,8 @@ const (
 	referenceMark = keyMark + "reference "
 	// claimDigits of a digest choose its account. An account has many digests, so its name does not identify an erased value.
 	claimDigits = 5
+	// maxUniqueBytes fits an entry of PostgreSQL's indexes.
+	maxUniqueBytes = 2000
 )
 
 // uniqueSpec is an entry of a table's key unique.
@@ -81,6 +83,9 @@ func (c *Config) compileLinks(spec tableSpec) (err error) {
 		k := link{uniqueSpec: u, key: uniqueMark + c.Table + "." + strings.Join(u.Columns, ",")}
 		if len(u.Columns) == 0 || slices.ContainsFunc(c.links, func(other link) bool { return other.key == k.key }) {
 			err = errors.Join(err, errors.New("unique: each entry needs columns, and other ones than the rest"))
+		}
+		if col := c.byName[u.Unless]; col != nil && col.isPlainText() && !col.Nullable {
+			err = errors.Join(err, fmt.Errorf("unique.unless: %s is never NULL; give it nullable: true", col.name))
 		}
 		for _, name := range k.inputs() {
 			err = errors.Join(err, c.checkLinked("unique", name))
@@ -166,6 +171,9 @@ func (l *layout) linkValue(k link, id string, row state) (string, error) {
 			return "", fmt.Errorf("%s.%s: it is unique with ignore_case, so it must be printable ASCII", l.Table, name)
 		}
 		compared = append(compared, k.comparable(l.linked(name), text))
+	}
+	if len(strings.Join(compared, "")) > maxUniqueBytes {
+		return "", fmt.Errorf("%s.%s: a unique value has at most %d bytes", l.Table, strings.Join(k.Columns, ","), maxUniqueBytes)
 	}
 	return digest(fmt.Sprintf("%q %q", k.key, compared)), nil
 }

@@ -38,7 +38,7 @@ type parent struct {
 func (l *layout) findParents(ctx context.Context, db *sql.DB) error {
 	for _, key := range l.sql.ForeignKeys {
 		p := parent{ForeignKey: key}
-		if listed := l.listedParent(key); listed != nil {
+		if listed := l.listed(key.Parent); listed != nil {
 			p.isListed = true
 			l.checkForeignKey(key, listed)
 		}
@@ -58,7 +58,7 @@ func (l *layout) findParents(ctx context.Context, db *sql.DB) error {
 		}
 		canAsk := err == nil && len(p.fields) == len(key.Columns)
 		if canAsk {
-			p.query = l.dialect.Q("SELECT 1 FROM " + key.Parent + " WHERE " + strings.Join(conditions, " AND "))
+			p.query = l.dialect.Q("SELECT " + l.quote(key.ParentColumns[0]) + " FROM " + key.Parent + " WHERE " + strings.Join(conditions, " AND "))
 			l.parents = append(l.parents, p)
 		} else if err != nil {
 			l.findings.add(Warning, "the sidecar cannot look for missing parents: %v; grant SELECT on %s", err, key.Parent)
@@ -71,6 +71,10 @@ func (l *layout) findParents(ctx context.Context, db *sql.DB) error {
 		}
 	}
 	return nil
+}
+
+func (l *layout) isReference(f *field) bool {
+	return slices.ContainsFunc(l.parents, func(p parent) bool { return slices.Contains(p.fields, f) })
 }
 
 func (l *layout) checkErasures(ctx context.Context, db *sql.DB) error {
@@ -129,7 +133,14 @@ func (p parent) require(ctx context.Context, q bulk.Querier, args ...any) error 
 	if slices.Contains(args, nil) {
 		return nil
 	}
-	if found, err := hasRow(ctx, q, p.query, args...); err != nil || found {
+	found := false
+	err := eachStored(ctx, q, p.query, args, 1, func(stored []sql.NullString) error {
+		// A collation can match the row of another account, which may be about to be deleted.
+		isOtherSpelling := p.isListed && isTextual(p.fields[0]) && strings.TrimRight(stored[0].String, " ") != args[0]
+		found = found || !isOtherSpelling
+		return nil
+	})
+	if err != nil || found {
 		return err
 	}
 	if p.isListed {
@@ -225,6 +236,11 @@ func (l *layout) admitRow(ctx context.Context, q bulk.Querier, id string, values
 	for i, f := range columns {
 		row[f] = args[i]
 	}
+	for _, f := range columns {
+		if err := l.requireRaw(ctx, q, f, row[f]); err != nil {
+			return err
+		}
+	}
 	checks := l.rowChecks
 	for _, f := range l.fields {
 		if isDescriptive(f) {
@@ -237,6 +253,21 @@ func (l *layout) admitRow(ctx context.Context, q bulk.Querier, id string, values
 		}
 	}
 	return l.requireParents(ctx, q, row, false)
+}
+
+// requireRaw admits a value of type raw only in the database's own spelling, because only that reads back the same.
+func (l *layout) requireRaw(ctx context.Context, q bulk.Querier, f *field, value any) error {
+	if f.Type != rawType || value == nil {
+		return nil
+	}
+	if l.dialect.Dialect != barrier.PostgreSQL {
+		return fmt.Errorf("%w: %s has type: raw, whose values only PostgreSQL can check before the commit; leave it out", errRejected, f.name)
+	}
+	isSame, err := hasRow(ctx, q, "SELECT 1 WHERE CAST($1::text AS "+f.sql.Type+")::text = $1::text", value)
+	if err == nil && !isSame || sqlformat.IsRejectedValue(err) {
+		return fmt.Errorf("%w: %s must be a value of the type %s, as PostgreSQL prints it", errRejected, f.name, f.sql.Type)
+	}
+	return err
 }
 
 // requireCheck passes a constraint with a column that the row leaves to the database.

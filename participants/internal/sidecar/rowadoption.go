@@ -266,6 +266,10 @@ func (r *adoptionRun) batches(l *layout, rows []unadoptedRow) (all [][]string) {
 // commit halves a batch that is refused, until the refusal names one row.
 func (r *adoptionRun) commit(ctx context.Context, l *layout, ids []string) error {
 	tx, err := r.sidecar.executeRows(ctx, adoptBranch, adoptionPayload{Table: l.Table, IDs: ids})
+	if errors.Is(err, barrier.ErrInvalid) {
+		r.fail(len(ids), true, fmt.Sprintf("%d rows of %s from %.80q: %v", len(ids), l.Table, ids[0], err))
+		return nil
+	}
 	if err != nil {
 		return err
 	}

@@ -44,7 +44,8 @@ func (s *tableSet) deleteRows(ctx context.Context, tx *sql.Tx, t *table, changes
 // early, and ends the wait of deleted rows that refer to each other.
 func (l *layout) blank(ctx context.Context, tx *sql.Tx, c change) error {
 	for _, f := range l.fields {
-		if f.isCounter() || f.matches(*c.Before, state{}) || f.fitError("") != nil {
+		wouldDangle := l.isReference(f) && f.argument("") != nil // SQLite may check that only at the commit.
+		if f.isCounter() || f.matches(*c.Before, state{}) || f.fitError("") != nil || wouldDangle {
 			continue
 		}
 		if err := l.set(ctx, tx, c.ID, state{}, []*field{f}); err != nil && !errors.Is(err, errRejected) {

@@ -9,6 +9,7 @@ import (
 	"maps"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/replicated"
@@ -104,6 +105,12 @@ func (e *rowEdits) readRow(written map[string]any) error {
 	if err := errors.Join(in.err(), err); err != nil {
 		return err
 	}
+	// Each mention must keep the bounds by itself. In a sum, a negative debit and a negative credit would pass as a reservation.
+	alone := edit.plan
+	alone.Try, alone.Confirm = maps.Clone(alone.Try), maps.Clone(alone.Confirm)
+	if _, err := l.complete(alone, ""); err != nil {
+		return err
+	}
 	if isDelete {
 		put(&edit.plan.Confirm, deletedKey, 1)
 	}
@@ -136,7 +143,18 @@ func (l *layout) idOf(given any) (string, error) {
 
 // checkID also requires that the row's account has a valid name.
 func (l *layout) checkID(id string) error {
-	return cmp.Or(l.key.check(id), barrier.CheckID("the table's name and the id", accountOf(l.Table, id), maxAccountBytes))
+	if err := l.key.check(id); err != nil {
+		return err
+	}
+	for i, part := range l.key.split(id) {
+		f := l.key[i]
+		exact, _ := parseTime(part)
+		stored, _ := f.timeOf(part)
+		if strings.HasSuffix(part, " ") || f.Type == timestampType && !stored.Equal(exact) {
+			return invalid("id %.80q: the database could take it for another, because %s ends with a space or has too many digits", id, f.name)
+		}
+	}
+	return barrier.CheckID("the table's name and the id", accountOf(l.Table, id), maxAccountBytes)
 }
 
 // merge adds another mention of the row.

@@ -22,7 +22,7 @@ type rowRehearsal struct {
 	db      *sql.DB
 	layouts []*layout
 	// ids has the tried row of each table, and isDeletable whether it is invented and childless.
-	ids        map[string]string
+	ids         map[string]string
 	isDeletable map[string]bool
 }
 

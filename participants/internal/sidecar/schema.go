@@ -77,6 +77,7 @@ func readLayout(ctx context.Context, c *Config, db *sql.DB, d sqldb.Dialect) (_ 
 	l.checkColumns()
 	l.warnOfDefaults()
 	l.checkConstraints()
+	l.warnOfExchanges()
 	l.checkGuard()
 	for _, name := range slices.Sorted(maps.Keys(l.history)) {
 		l.checkHistoryTable(l.history[name])
@@ -136,7 +137,7 @@ func (l *layout) findField(t *catalog.Table, col *column) *field {
 func (l *layout) findColumns() {
 	for _, name := range l.ID {
 		if c := l.findColumn(l.sql, name); c != nil {
-			l.key = append(l.key, newKeyField(l.sql.Dialect, c, len(l.ID) > 1))
+			l.key = append(l.key, newKeyField(l.sql.Dialect, c, len(l.ID) > 1 || l.isMember()))
 		}
 	}
 	for _, col := range l.storedColumns() {
@@ -231,6 +232,8 @@ func (l *layout) checkColumns() {
 			l.findings.add(Refusal, "column %q has adopt, so a row can arrive before its value; give it a default in the database, or allow NULL", f.name)
 		case f.sql.Stamped && !f.CopyOnly:
 			l.findings.add(Warning, "the database sets %q at each update, which drift repair would revert; list it with copy_only: true", f.name)
+		case f.Type == textType && f.sql.Class != catalog.Text && l.isMember():
+			l.findings.add(Refusal, "column %q has the type %s, which could reject a text; list it with type: %s", f.name, f.sql.Type, descriptiveType(f.sql))
 		case f.Type == textType && f.sql.Class != catalog.Text:
 			l.findings.add(Warning, "column %q is listed as text, but has the type %s; for a table that is not adopted yet, use type: %s", f.name, f.sql.Type, descriptiveType(f.sql))
 		}

@@ -93,6 +93,9 @@ func TestTheCheckRequiresEachConstraintInTheFile(t *testing.T) {
 		d.exec("CREATE UNIQUE INDEX names ON customers (" + folding + ")")
 		contains(t, findingsFor(d, strings.Replace(file, "unique: [", "unique: [name, ", 1), Refusal), "add {columns: [name], ignore_case: true}")
 
+		d.exec(databaseName(d, "CREATE TABLE log (who NAME, FOREIGN KEY (who) REFERENCES customers (id))"))
+		contains(t, findingsFor(d, file, Refusal), `could keep a deleted row of "customers"`)
+
 		prefix := "substr(email, 1, 3)"
 		if d.dialect.Dialect == barrier.MySQL {
 			prefix = "email(3)"
@@ -131,6 +134,8 @@ func TestADraftOfSeveralTablesRunsUnderTheGuard(t *testing.T) {
 			_, err := east.db.ExecContext(t.Context(), statement)
 			must(t, err)
 		}
+		east.db.SetMaxIdleConns(0) // MySQL's connections remember that the sidecar has used them.
+		east.db.SetMaxIdleConns(2)
 		contains(t, east.try("DELETE FROM items"), "delete the row through a branch")
 		contains(t, east.try("INSERT INTO tags VALUES ('x')"), "insert the row through a branch")
 
@@ -150,6 +155,7 @@ func TestAWrongFileWithTablesIsExplained(t *testing.T) {
 		{"name: shop", "name: shop\naccount_field: id", "each row of a branch names its own id"},
 		{"name: {type: text}", "name: {type: text, personal: true}", "tables.customers.columns.name"},
 		{"ignore_case: true", "ignorecase: true", `unique has no key "ignorecase"`},
+		{"ignore_case: true", "unless: name", "give it nullable: true"},
 		{"columns: email", "columns: mail", "tables.customers.unique.mail"},
 		{"{customer: customers}", "{customer: items}", "whose id is one column"},
 		{"unique: [", "references: {name: orders}\n    unique: [", "form a circle"},

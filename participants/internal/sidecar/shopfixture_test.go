@@ -37,15 +37,19 @@ func shopFile(t *testing.T) string {
 	return string(text)
 }
 
-// databaseWith spells NAME as a text whose comparisons are exact.
-func databaseWith(t *testing.T, create testdb.Create, statements ...string) database {
-	d := newDatabase(t, create)
+// databaseName spells NAME as a text whose comparisons are exact.
+func databaseName(d database, statement string) string {
 	name := "varchar(40)"
 	if d.dialect.Dialect == barrier.MySQL {
 		name += " COLLATE utf8mb4_bin"
 	}
+	return strings.ReplaceAll(statement, "NAME", name)
+}
+
+func databaseWith(t *testing.T, create testdb.Create, statements ...string) database {
+	d := newDatabase(t, create)
 	for _, statement := range statements {
-		d.exec(strings.ReplaceAll(statement, "NAME", name))
+		d.exec(databaseName(d, statement))
 	}
 	return d
 }

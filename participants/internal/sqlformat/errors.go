@@ -80,7 +80,8 @@ func IsRejectedValue(err error) bool {
 		return sqliteCode(err) == sqliteConstraint
 	}
 	const dataException, constraintViolation = "22", "23"
-	return strings.HasPrefix(state, dataException) || strings.HasPrefix(state, constraintViolation) || isMySQL(err, mysqlDataTruncated, mysqlNoDefault, mysqlIncorrectValue, mysqlCheckViolated)
+	const indexEntryTooLarge = "54000"
+	return state == indexEntryTooLarge || strings.HasPrefix(state, dataException) || strings.HasPrefix(state, constraintViolation) || isMySQL(err, mysqlDataTruncated, mysqlNoDefault, mysqlIncorrectValue, mysqlCheckViolated)
 }
 
 // IsLockTimeout reports whether a statement gave up waiting for a lock.
