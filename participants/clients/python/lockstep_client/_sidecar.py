@@ -28,7 +28,7 @@ class Adoption:
 
 
 class Sidecar(Regions):
-    """The sidecars of one table. Each method may raise RequestRejectedError or OutcomeUnknownError. Share one among all threads."""
+    """The sidecars of one file. Each method may raise RequestRejectedError or OutcomeUnknownError. Share one among all threads."""
 
     def new_id(self, *, timeout: float | None = None) -> str:
         """Returns an id that no region has handed out."""
@@ -41,6 +41,10 @@ class Sidecar(Regions):
     def read(self, account: AccountId, *, timeout: float | None = None) -> Account | None:
         """Returns None if the account is not open."""
         return self._call(Request("GET", _path(account), writes=False), _account, timeout)
+
+    def row(self, table: str, row_id: AccountId, *, timeout: float | None = None) -> Account | None:
+        """Reads a row of a file with tables. Returns None if it does not exist."""
+        return self._call(Request("GET", f"/tables/{_segment(table)}/{_segment(_text(row_id))}", writes=False), _account, timeout)
 
     def change(self, account: AccountId, row: Mapping[str, object], *, timeout: float | None = None) -> None:
         """Sets editable columns in every region."""
@@ -62,7 +66,11 @@ def _text(account: AccountId) -> str:
 
 
 def _path(account: AccountId) -> str:
-    return "/accounts/" + quote(_text(account), safe="").replace(".", "%2E")
+    return "/accounts/" + _segment(_text(account))
+
+
+def _segment(text: str) -> str:
+    return quote(text, safe="").replace(".", "%2E")
 
 
 def _is_problem(response: Response) -> bool:

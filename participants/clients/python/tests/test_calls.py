@@ -53,6 +53,11 @@ class CallsTest(unittest.TestCase):
         self.assertEqual([len(region.requests) for region in regions], case["asked"])
         self.assertEqual(len({body for region in regions for body in region.bodies}), 1)
 
+    def test_a_row_is_read_by_its_table_and_id(self) -> None:
+        region = Region(self, {"status": 200, "body": {"id": "7,a/b", "row": {"qty": 2}}})
+        item = lockstep.Sidecar(region.url).row("shop.items", (7, "a/b"))
+        self.assertEqual((item and item.row, region.requests), ({"qty": 2}, ["GET /tables/shop%2Eitems/7%2Ca%2Fb"]))
+
     def test_later_calls_skip_a_failed_region_and_keep_their_connection(self) -> None:
         east, west = Region(self, {"fault": "drop"}), Region(self, COMMITTED)
         client = lockstep.Client(f"{east.url},{west.url}")

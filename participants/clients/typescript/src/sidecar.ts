@@ -23,7 +23,7 @@ export interface Adoption {
   readonly details: Readonly<Record<string, unknown>>;
 }
 
-/** The sidecars of one table. Each method may throw RequestRejectedError or OutcomeUnknownError. */
+/** The sidecars of one file. Each method may throw RequestRejectedError or OutcomeUnknownError. */
 export class Sidecar {
   private readonly regions: Regions;
 
@@ -47,6 +47,11 @@ export class Sidecar {
     return this.regions.call({ method: "GET", path: pathOf(account), writes: false }, accountOf, options);
   }
 
+  /** Reads a row of a file with tables. Returns undefined if it does not exist. */
+  async row(table: string, id: AccountId, options: CallOptions = {}): Promise<Account | undefined> {
+    return this.regions.call({ method: "GET", path: `/tables/${segmentOf(table)}/${segmentOf(textOf(id))}`, writes: false }, accountOf, options);
+  }
+
   /** Sets editable columns in every region. */
   async change(account: AccountId, row: object, options: CallOptions = {}): Promise<void> {
     return this.regions.call({ method: "PATCH", path: pathOf(account), body: encode({ row }), writes: true }, done, options);
@@ -68,7 +73,11 @@ function textOf(account: AccountId): string {
 }
 
 function pathOf(account: AccountId): string {
-  return `/accounts/${encodeURIComponent(textOf(account)).replaceAll(".", "%2E")}`;
+  return `/accounts/${segmentOf(textOf(account))}`;
+}
+
+function segmentOf(text: string): string {
+  return encodeURIComponent(text).replaceAll(".", "%2E");
 }
 
 /** Tells the sidecar's own errors from a proxy's, whose 404 says nothing about an account. */

@@ -47,6 +47,12 @@ for (const { name, call, regions: scripts, seconds = 10, want, asked } of JSON.p
   });
 }
 
+test("a row is read by its table and id", async (t) => {
+  const region = await startRegion(t, [{ status: 200, body: { id: "7,a/b", row: { qty: 2 } } }]);
+  assert.deepEqual((await new Sidecar(region.url).row("shop.items", [7, "a/b"]))?.row, { qty: 2 });
+  assert.equal(region.requests[0]?.line, "GET /tables/shop%2Eitems/7%2Ca%2Fb");
+});
+
 test("later calls skip a failed region and keep their connection", async (t) => {
   const [east, west] = [await startRegion(t, [{ fault: "drop" }]), await startRegion(t, [committed])];
   const client = new Client(`${east.url},${west.url}`);
