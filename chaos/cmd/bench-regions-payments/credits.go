@@ -6,7 +6,9 @@ import (
 	"math/rand/v2"
 	"net/http"
 	"strconv"
+	"strings"
 	"sync/atomic"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -30,6 +32,8 @@ type credits struct {
 	// regions and coordinators are in the deployment's order.
 	regions      []string
 	coordinators []*client.Client
+	// databases is set for a sidecar file with tables, which has one branch for a transfer, and no route for balances.
+	databases []string
 
 	spent, earned      []atomic.Int64
 	committed, aborted atomic.Int64
@@ -46,6 +50,10 @@ func (c *credits) open(ctx context.Context, opening string) error {
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(8)
 	for n := range c.spent {
+		if c.databases != nil {
+			group.Go(func() error { return c.insert(ctx, userID(n)) })
+			continue
+		}
 		for _, region := range c.regions {
 			group.Go(func() error {
 				response, err := c.http.Send(ctx, http.MethodPost, region+"/accounts", "", fmt.Sprintf(opening, userID(n), proc.Deposit))
@@ -59,17 +67,33 @@ func (c *credits) open(ctx context.Context, opening string) error {
 	return group.Wait()
 }
 
+func creditsBranch(name, account string, payload []byte) client.Branch {
+	url := "lockstep://" + creditsService.Name + "/" + name
+	return client.Branch{ID: name, Account: account, Try: url + "/try", Confirm: url + "/confirm", Cancel: url + "/cancel", Payload: payload}
+}
+
+func (c *credits) insert(ctx context.Context, user string) error {
+	opening := creditsBranch("open", "", fmt.Appendf(nil, `{"user":%q,"amount":%d}`, user, proc.Deposit))
+	committed, err := bench.Execute(ctx, c.coordinators[0], client.Tx{Gid: "open-" + user, Branches: []client.Branch{opening}})
+	if err == nil && !committed {
+		err = fmt.Errorf("the insert of %s was aborted", user)
+	}
+	return err
+}
+
 // transfer moves one credit between two random users, through the payer's home region.
 func (c *credits) transfer(ctx context.Context, _ int) (bool, error) {
 	users := len(c.spent)
 	from := rand.IntN(users)
 	to := (from + 1 + rand.IntN(users-1)) % users
 	branch := func(op, user string) client.Branch {
-		url := "lockstep://" + creditsService.Name + "/" + op
-		return client.Branch{ID: op, Account: user, Try: url + "/try", Confirm: url + "/confirm", Cancel: url + "/cancel", Payload: fmt.Appendf(nil, `{"user":%q,"amount":1}`, user)}
+		return creditsBranch(op, user, fmt.Appendf(nil, `{"user":%q,"amount":1}`, user))
 	}
 	payer := userID(from)
 	tx := client.Tx{Gid: fmt.Sprintf("{%s}%016x", payer, rand.Uint64()), Branches: []client.Branch{branch("spend", payer), branch("earn", userID(to))}}
+	if c.databases != nil {
+		tx.Branches = []client.Branch{creditsBranch("transfer", "", fmt.Appendf(nil, `{"from":%q,"to":%q,"amount":1}`, payer, userID(to)))}
+	}
 	// A new deployment deals the slots to its regions in turn.
 	committed, err := bench.Execute(ctx, c.coordinators[slot.Of(payer)%len(c.coordinators)], tx)
 	if committed {
@@ -84,10 +108,28 @@ func (c *credits) transfer(ctx context.Context, _ int) (bool, error) {
 
 // replicated waits until every account in every region matches the committed transfers.
 func (c *credits) replicated(ctx context.Context) error {
+	if c.databases != nil {
+		return c.replicatedRows(ctx)
+	}
 	want := map[string]int64{}
 	for n := range c.spent {
 		id, spent := userID(n), c.spent[n].Load()
 		want[id], want[id+":held"], want[id+":spent"] = proc.Deposit-spent+c.earned[n].Load(), 0, spent
 	}
 	return c.http.AwaitBalances(ctx, c.regions, want)
+}
+
+func (c *credits) replicatedRows(ctx context.Context) error {
+	const query = "SELECT string_agg(concat_ws(' ', free, held, spent), ',' ORDER BY length(id), id) FROM credits"
+	rows := make([]string, len(c.spent))
+	for n := range rows {
+		spent := c.spent[n].Load()
+		rows[n] = fmt.Sprint(proc.Deposit-spent+c.earned[n].Load(), 0, spent)
+	}
+	for _, address := range c.databases {
+		if err := awaitText(ctx, address, query, strings.Join(rows, ","), 100*time.Millisecond); err != nil {
+			return fmt.Errorf("the money does not match the clients' answers: %w", err)
+		}
+	}
+	return nil
 }

@@ -22,6 +22,7 @@ type benchmark struct {
 	Buyers   int           `help:"Funded buyers, and accounts in the transfers phase." default:"1000"`
 	Soak     time.Duration `help:"Time at the peak before the verification phase judges the scanner." default:"10m"`
 	Idle     []int         `help:"Numbers of buyers and of orders in the balances and lists phases." default:"10000,1000000"`
+	Rows     int           `help:"Rows that the rows phase adopts and recovers." default:"100000"`
 	Baseline string        `help:"Directory of the programs at commit 56daffe. The latency and transfers phases require it." type:"path" placeholder:"DIR"`
 	Previous string        `help:"Directory of the programs at commit d8093132. The ordinary, peak and distance phases compare with them." type:"path" placeholder:"DIR"`
 	Rounds   int           `help:"How often those phases alternate between the two." default:"2"`
@@ -51,6 +52,8 @@ var ownPhases = []phase{
 	{"latency", (*benchmark).latency},
 	{"transfers", (*benchmark).transfers},
 	{"sidecar", (*benchmark).sidecar},
+	{"tables", (*benchmark).tables},
+	{"rows", (*benchmark).rows},
 	{"verification", (*benchmark).verification},
 	{"detection", (*benchmark).detection},
 	{"balances", (*benchmark).balances},
@@ -72,6 +75,9 @@ func (b *benchmark) Validate() error {
 	}
 	if b.Soak < time.Minute || slices.ContainsFunc(b.Idle, func(buyers int) bool { return buyers < 2*b.Buyers }) && b.selected("balances") {
 		return errors.New("the minimums are 1m for --soak, and twice --buyers for --idle")
+	}
+	if b.Rows < rowsPerCustomer {
+		return fmt.Errorf("the minimum for --rows is %d", rowsPerCustomer)
 	}
 	if b.Baseline == "" && b.selected("latency", "transfers") {
 		return errors.New("the latency and transfers phases require --baseline; give it, or select other phases with --only")

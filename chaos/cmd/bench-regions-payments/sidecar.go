@@ -12,6 +12,7 @@ import (
 	"slices"
 
 	"github.com/lockstep-tx/lockstep/chaos/internal/bench"
+	"github.com/lockstep-tx/lockstep/chaos/proc"
 )
 
 // This file compares the sidecar with the Go example, on the same table and the same transfers.
@@ -77,20 +78,29 @@ func (b *benchmark) sidecar(ctx context.Context) error {
 	return nil
 }
 
-func (b *benchmark) sidecarTransfers(ctx context.Context, config, application string) (w bench.Window, err error) {
+func (b *benchmark) sidecarTransfers(ctx context.Context, config, application string) (w bench.Window, _ error) {
+	err := b.withSidecarFile(config+"app: "+application+"\n", func(service proc.Service) (err error) {
+		w, err = b.transfersOn(ctx, b.Bin, service, sidecarOpening)
+		return err
+	})
+	return w, err
+}
+
+// withSidecarFile gives f the service of a sidecar with a file.
+func (b *benchmark) withSidecarFile(config string, f func(proc.Service) error) (err error) {
 	file, err := os.CreateTemp(b.Dir, "sidecar-*.yaml")
 	if err != nil {
-		return w, err
+		return err
 	}
 	defer func() { err = errors.Join(err, os.Remove(file.Name())) }()
 	_, err = file.WriteString(config)
 	if err := errors.Join(err, file.Close()); err != nil {
-		return w, err
+		return err
 	}
 	service := creditsService
 	service.Program = "lockstep-participants"
 	service.Args = func(listen, db, _ string) []string {
-		return []string{"sidecar", "--config", file.Name(), "--create-tables", "--app", application, "--listen", listen, "--db", db}
+		return []string{"sidecar", "--config", file.Name(), "--create-tables", "--listen", listen, "--db", db}
 	}
-	return b.transfersOn(ctx, b.Bin, service, sidecarOpening)
+	return f(service)
 }

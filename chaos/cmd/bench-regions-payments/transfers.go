@@ -23,14 +23,13 @@ func (b *benchmark) transfers(ctx context.Context) error {
 // transfersOn measures a service on a new deployment. opening is the format of the body that opens an account.
 func (b *benchmark) transfersOn(ctx context.Context, bin string, service proc.Service, opening string) (w bench.Window, err error) {
 	err = b.withDeployment(ctx, bin, service, func(d *proc.Deployment) (err error) {
-		w, err = b.measureTransfers(ctx, d, opening)
+		w, err = b.measureCredits(ctx, d, newCredits(participantURLs(d), b.Buyers), opening)
 		return err
 	})
 	return w, err
 }
 
-func (b *benchmark) measureTransfers(ctx context.Context, d *proc.Deployment, opening string) (w bench.Window, err error) {
-	c := newCredits(participantURLs(d), b.Buyers)
+func (b *benchmark) measureCredits(ctx context.Context, d *proc.Deployment, c *credits, opening string) (w bench.Window, err error) {
 	for _, r := range d.Regions {
 		coordinator, dialErr := client.Dial(r.GRPC[0])
 		if dialErr != nil {
