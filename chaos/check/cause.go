@@ -3,6 +3,7 @@ package check
 import (
 	"cmp"
 	"slices"
+	"strings"
 )
 
 // cause is what a checker's violation usually means in a topology's own participant.
@@ -16,6 +17,8 @@ var causes = []cause{
 	{"I5", "a try is accepted after its cancel, so the branch does not run behind a barrier"},
 	{"I11", "the participant does not check epochs"},
 	{"I1", "a confirm was lost, ran twice or moved another amount"},
+	{RequestsID, "a branch of the request fails its confirm or its cancel"},
+	{InvariantsID, "a branch of the request makes a wrong change, or its cancel does not undo its try"},
 }
 
 func causeIndex(id string) int {
@@ -29,6 +32,20 @@ func causeIndex(id string) int {
 func (r *Result) explain() {
 	if i := causeIndex(r.ID); r.Count > 0 && i < len(causes) {
 		r.Cause = causes[i].text
+	}
+}
+
+// suspectExtras adds the extra branches to the cause of a wrong balance or hold, because the suite assumes that they change neither.
+func (r *Result) suspectExtras(members []Participant) {
+	var extras []string
+	for _, m := range members {
+		isViolated := slices.ContainsFunc(r.Violations, func(v string) bool { return strings.HasPrefix(v, m.Name+": ") })
+		if isViolated && !m.NoBalance {
+			extras = append(extras, m.Extras...)
+		}
+	}
+	if isAboutFunds := r.ID == "I1" || r.ID == "I7"; isAboutFunds && len(extras) > 0 {
+		r.Cause += "; or an extra branch (" + strings.Join(extras, ", ") + ") moves funds, and must be listed under requests instead of branches"
 	}
 }
 

@@ -123,7 +123,7 @@ func All(e *Evidence, required []string) []Result { return run(e, required, fals
 // AtAnyTime are the checkers that hold while everything is under way: of a run that was broken off, they alone can be asked.
 func AtAnyTime(e *Evidence) (found []Result) {
 	for _, r := range run(e, nil, false) {
-		if r.Count > 0 && (r.ID == "I11" || r.ID == "I14" || r.ID == RegionsID || r.ID == "I7" && len(e.Members) > 0) {
+		if r.Count > 0 && (r.ID == "I11" || r.ID == "I14" || r.ID == RegionsID || r.ID == InvariantsID || r.ID == RequestsID || r.ID == "I7" && len(e.Members) > 0) {
 			found = append(found, r)
 		}
 	}
@@ -149,13 +149,14 @@ func run(e *Evidence, required []string, whole bool) (out []Result) {
 		}
 		if len(e.Members) > 0 {
 			r.explain()
+			r.suspectExtras(e.Members)
 		}
 		out = append(out, r)
 	}
 	if len(e.Members) > 0 {
 		out = append(out, Regions(e))
 	}
-	return out
+	return append(out, v.applicationResults()...)
 }
 
 // branchKey names a branch of a transaction.

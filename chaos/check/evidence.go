@@ -175,6 +175,8 @@ type Evidence struct {
 	Bound map[string]string
 	// Members has every participant of a topology. Balances and Bound repeat the first one's.
 	Members []Participant
+	// Application is empty unless a topology lists requests or invariants.
+	Application Application
 	// Owned is what was written of slots' owners, in the order in which it was.
 	Owned []Owned
 	// Stores is the last look at the etcds.

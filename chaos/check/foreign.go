@@ -20,7 +20,7 @@ func (v *view) balances(m Participant, r *Result) {
 	moved := 0
 	counted := map[string]bool{}
 	for _, op := range v.Ops {
-		if op.Kind == history.Read || counted[op.Gid] || v.outcome[op.Gid] != history.Committed {
+		if op.Kind == history.Read || op.Request != nil || counted[op.Gid] || v.outcome[op.Gid] != history.Committed {
 			continue
 		}
 		counted[op.Gid] = true

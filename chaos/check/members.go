@@ -184,6 +184,14 @@ func (e *Evidence) lastAnswers(prefix, account string) (answers []string) {
 		if op.To == account {
 			concerns[branchKey{op.Gid, prefix + "receive"}] = true
 		}
+		if op.Request == nil {
+			continue
+		}
+		for _, b := range op.Request.Branches {
+			if strings.HasPrefix(b.ID, prefix+b.Name) && usesAny(b, []string{account}) {
+				concerns[branchKey{op.Gid, b.ID}] = true
+			}
+		}
 	}
 	last := map[string]tap.Call{}
 	for _, c := range e.Calls {
@@ -222,11 +230,14 @@ func bound(v *view, r *Result) {
 		}
 		for i, region := range []string{"east", "west"} {
 			for _, id := range sorted(m.Regions[i]) {
-				if postings := m.Regions[i][id].Postings; m.Held == "" && postings != "" && !strings.HasSuffix(postings, "/0") && !strings.HasSuffix(postings, "/") {
+				_, isOfTransfers := m.Balances[id]
+				// A request may commit an amount to the held column, as an authorization does.
+				mustHoldNothing := m.Held != "" && (isOfTransfers || len(v.Application.Requests) == 0)
+				if postings := m.Regions[i][id].Postings; !mustHoldNothing && postings != "" && !strings.HasSuffix(postings, "/0") && !strings.HasSuffix(postings, "/") {
 					r.bad("%s: account %s has a hold in %s with no open transaction: %v", m.Name, id, region, m.Regions[i][id].Fields)
 				}
 				held := m.Regions[i][id].Fields[m.Held]
-				if n, err := strconv.ParseFloat(held, 64); m.Held != "" && !accounttable.IsRowless(id) && (err != nil || n != 0) {
+				if n, err := strconv.ParseFloat(held, 64); mustHoldNothing && !accounttable.IsRowless(id) && (err != nil || n != 0) {
 					r.bad("%s: account %s, field %s: %s in %s, want 0 with no open transaction; %s", m.Name, id, m.Held, cmp.Or(held, "missing"), region, strings.Join(v.lastAnswers(m.Prefix, id), "; "))
 				}
 			}

@@ -77,8 +77,21 @@ func (v *view) drivenToTheEnd(r *Result) {
 			finished[d.Gid] = true
 		}
 	}
+	requested := map[string][]string{}
+	for _, op := range v.Ops {
+		if op.Request == nil {
+			continue
+		}
+		for _, b := range op.Request.Branches {
+			requested[op.Gid] = append(requested[op.Gid], b.ID)
+		}
+	}
 	for _, gid := range sorted(finished) {
-		for _, branch := range branches {
+		sent, isRequest := requested[gid]
+		if !isRequest {
+			sent = branches
+		}
+		for _, branch := range sent {
 			if r.Examined++; !confirmed[branchKey{gid, branch}] {
 				r.bad("%s is finished as a commit, and no participant has answered a confirm of its %s", gid, branch)
 			}

@@ -33,6 +33,8 @@ type rest struct {
 	Bound   map[string]string `json:"bound,omitempty"`
 	Members []Participant     `json:"members,omitempty"`
 
+	Application Application `json:"application,omitzero"`
+
 	Lacks      map[string]string `json:"lacks,omitempty"`
 	LateAnswer int               `json:"late_answer,omitempty"`
 	Part       bool              `json:"part,omitempty"`
@@ -42,7 +44,7 @@ type rest struct {
 
 // Save writes the evidence into a directory, from which Load and any other program can read it.
 func (e *Evidence) Save(dir string) error {
-	raw, err := json.Marshal(rest{e.Opened, e.Windows, e.Lagged, e.Books, e.Stores, e.GivenUp, e.Owned, e.Plants, e.Repairs, e.Driven, e.Silent, e.Foreign, e.Balances, e.Deposit, e.Bound, e.Members, e.Lacks, e.LateAnswer, e.Part, evidenceVersion})
+	raw, err := json.Marshal(rest{e.Opened, e.Windows, e.Lagged, e.Books, e.Stores, e.GivenUp, e.Owned, e.Plants, e.Repairs, e.Driven, e.Silent, e.Foreign, e.Balances, e.Deposit, e.Bound, e.Members, e.Application, e.Lacks, e.LateAnswer, e.Part, evidenceVersion})
 	if err != nil {
 		return err
 	}
@@ -71,7 +73,7 @@ func Load(dir string) (*Evidence, error) {
 	if err := json.Unmarshal(raw, &r); err != nil {
 		return nil, err
 	}
-	e := &Evidence{Opened: r.Opened, Windows: r.Windows, Lagged: r.Lagged, Books: r.Books, Stores: r.Stores, GivenUp: r.GivenUp, Owned: r.Owned, Plants: r.Plants, Repairs: r.Repairs, Driven: r.Driven, Silent: r.Silent, Foreign: r.Foreign, Balances: r.Balances, Deposit: r.Deposit, Bound: r.Bound, Members: r.Members, Lacks: r.Lacks, LateAnswer: r.LateAnswer, Part: r.Part}
+	e := &Evidence{Opened: r.Opened, Windows: r.Windows, Lagged: r.Lagged, Books: r.Books, Stores: r.Stores, GivenUp: r.GivenUp, Owned: r.Owned, Plants: r.Plants, Repairs: r.Repairs, Driven: r.Driven, Silent: r.Silent, Foreign: r.Foreign, Balances: r.Balances, Deposit: r.Deposit, Bound: r.Bound, Members: r.Members, Application: r.Application, Lacks: r.Lacks, LateAnswer: r.LateAnswer, Part: r.Part}
 	var errs [7]error
 	e.Ops, errs[0] = history.Load[history.Op](filepath.Join(dir, "history.jsonl"))
 	e.Calls, errs[1] = history.Load[tap.Call](filepath.Join(dir, "calls.jsonl"))

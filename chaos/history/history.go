@@ -80,6 +80,8 @@ type Op struct {
 	// FromHome and ToHome are as in check.Answer. Only clients that repeat their requests set them.
 	FromHome string `json:"from_home,omitempty"`
 	ToHome   string `json:"to_home,omitempty"`
+	// Request is nil for a transfer. A request has From, To and Amount only if an overdraft was added to abort it.
+	Request *Request `json:"request,omitempty"`
 }
 
 // Everlasting says that a client was told the decision of a transaction with global durability: no region that is lost may take it along.

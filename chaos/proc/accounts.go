@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"time"
 
 	"github.com/lockstep-tx/lockstep/deploy/local"
 	"github.com/lockstep-tx/lockstep/region/slot"
@@ -13,10 +14,29 @@ import (
 
 // accounts opens accounts with their homes in both regions, alike in both; half of east's are of slots below Moving.
 func (d *Deployment) accounts(ctx context.Context) error {
+	homes, err := d.pickAccounts("acct", func(id string, place int) error {
+		d.currency[id] = Currencies[0]
+		if d.cfg.Currencies && d.Participant.currencies() {
+			d.currency[id] = Currencies[place%2]
+		}
+		return d.openEverywhere(ctx, id)
+	})
+	if err != nil {
+		return err
+	}
+	d.Regions[0].Accounts, d.Regions[1].Accounts = homes[0], homes[1]
+	if d.cfg.Reserve {
+		return d.reserve(ctx)
+	}
+	return nil
+}
+
+// pickAccounts returns new ids by home region. It calls open with each id and its place among the moving, staying or western ones.
+func (d *Deployment) pickAccounts(prefix string, open func(id string, place int) error) (homes [2][]string, _ error) {
 	var moving, staying, west []string
 	per := cmp.Or(d.cfg.Accounts, AccountsPer)
 	for i := 0; len(moving) < per/2 || len(staying) < per/2 || len(west) < per; i++ {
-		id := d.nextID(fmt.Sprint("acct", i))
+		id := d.nextID(fmt.Sprint(prefix, i))
 		into, most := &west, per
 		switch n := slot.Of(id); {
 		case n%2 == 0 && n < Moving:
@@ -27,20 +47,12 @@ func (d *Deployment) accounts(ctx context.Context) error {
 		if len(*into) == most {
 			continue
 		}
-		d.currency[id] = Currencies[0]
-		if d.cfg.Currencies && d.Participant.currencies() {
-			d.currency[id] = Currencies[len(*into)%2]
+		if err := open(id, len(*into)); err != nil {
+			return homes, err
 		}
 		*into = append(*into, id)
-		if err := d.openEverywhere(ctx, id); err != nil {
-			return err
-		}
 	}
-	d.Regions[0].Accounts, d.Regions[1].Accounts = append(moving, staying...), west
-	if d.cfg.Reserve {
-		return d.reserve(ctx)
-	}
-	return nil
+	return [2][]string{append(moving, staying...), west}, nil
 }
 
 // adopt replicates the rows that the participants' migrations have inserted.
@@ -74,6 +86,9 @@ func (d *Deployment) reserve(ctx context.Context) (err error) {
 func (d *Deployment) openEverywhere(ctx context.Context, id string) error {
 	d.Opened[d.currency[id]] += Deposit
 	for _, m := range d.others {
+		if !m.opensAccounts() {
+			continue
+		}
 		if err := d.OpenAt(ctx, m, id, Deposit); err != nil {
 			return fmt.Errorf("%s: %w", m.Name, err)
 		}
@@ -126,7 +141,15 @@ func (d *Deployment) OpenAt(ctx context.Context, m *Member, id string, balance i
 }
 
 func (d *Deployment) postOpening(ctx context.Context, p *Participant, region, base, id string, balance int64) error {
-	status, answer, err := Send(ctx, http.MethodPost, base+p.OpenPath, nil, d.PayloadOf(p, p.Open, id, balance, 0))
+	post := func() (int, []byte, error) {
+		return Send(ctx, http.MethodPost, base+p.OpenPath, nil, d.PayloadOf(p, p.Open, id, balance, 0))
+	}
+	status, answer, err := post()
+	// Under --survive region, 503 means that another region lacks the account so far, and asks for a repeat.
+	for end := time.Now().Add(d.startLimit()); d.cfg.Survive && status == http.StatusServiceUnavailable && time.Now().Before(end); {
+		time.Sleep(200 * time.Millisecond)
+		status, answer, err = post()
+	}
 	if err == nil && status/100 != 2 {
 		err = fmt.Errorf("open %s in %s: POST %s answered %d %.400s; check the keys open, account_id and scale", id, region, p.OpenPath, status, answer)
 	}

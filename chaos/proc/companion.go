@@ -4,9 +4,9 @@ import "slices"
 
 // The load and most checkers need transfers. This file gives them to a topology whose participants have no balance.
 
-// HasBalance reports whether the participant has the branches pay and receive. Otherwise it has only extra branches.
+// HasBalance reports whether the participant has the branches pay and receive. Otherwise it has only extra branches or requests.
 func (p *Participant) HasBalance() bool {
-	return p.Pay != Branch{} || p.Receive != Branch{} || p.Payload != "" || len(p.Branches) == 0
+	return p.Pay != Branch{} || p.Receive != Branch{} || p.Payload != "" || len(p.Branches) == 0 && !p.InRequests
 }
 
 // Payers returns the Members that have a balance. The first member is always among them.

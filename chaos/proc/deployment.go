@@ -164,6 +164,8 @@ type Deployment struct {
 	Opened map[string]int64 // money that there is, by currency
 	// Reserved is nil without Config.Reserve.
 	Reserved *Reserved
+	// RequestAccounts are used only by a topology's requests.
+	RequestAccounts []string
 	// Participant is what keeps the accounts. Foreign says that it is not our wallet: nobody knows its tables.
 	Participant *Participant
 	Foreign     bool

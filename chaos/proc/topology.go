@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/lockstep-tx/lockstep/chaos/internal/accounttable"
+	"github.com/lockstep-tx/lockstep/chaos/internal/requests"
 )
 
 // Participant is a program that keeps accounts and is called as a branch: ours, or a user's own, as a topology file says.
@@ -48,6 +49,11 @@ type Participant struct {
 	Scale int `yaml:"scale" json:"scale,omitempty"`
 	// Overdraft is how far below zero a new account may go, in minor units.
 	Overdraft int64 `yaml:"overdraft" json:"overdraft,omitempty"`
+	// Requests are the application's own transactions. Invariants run on this participant's databases.
+	Requests   []requests.Request `yaml:"requests" json:"requests,omitempty"`
+	Invariants []Invariant        `yaml:"invariants" json:"invariants,omitempty"`
+	// InRequests means that it lists a request, or that a request calls it.
+	InRequests bool `yaml:"-" json:"in_requests,omitempty"`
 	// Files are written to {dir} by name.
 	Files map[string]string `yaml:"-" json:"files,omitempty"`
 	// Others are the topology's further participants. Only the first participant has them.
@@ -70,8 +76,11 @@ var ours = Participant{
 }
 
 func (p *Participant) validKeys() error {
-	err := errors.Join(p.validReplicated(), p.validPlacement())
-	paths := [][2]string{{"ready", p.Ready}, {"open_path", p.OpenPath}}
+	err := errors.Join(p.validReplicated(), p.validPlacement(), p.validInvariants())
+	paths := [][2]string{{"ready", p.Ready}}
+	if p.opensAccounts() {
+		paths = append(paths, [2]string{"open_path", p.OpenPath})
+	}
 	if p.HasBalance() {
 		paths = append(paths, [][2]string{
 			{"pay.try", p.Pay.Try}, {"pay.confirm", p.Pay.Confirm}, {"pay.cancel", p.Pay.Cancel},
@@ -98,10 +107,10 @@ func (p *Participant) validKeys() error {
 	}
 	for key, text := range map[string]string{"payload": p.Payload, "open": p.Open} {
 		if p.HasBalance() && (!strings.Contains(text, "{account}") || !strings.Contains(text, "{amount}") && !strings.Contains(text, "{units}")) {
-			err = errors.Join(err, fmt.Errorf("participant.%s: it must contain {account} and {amount}; a participant without a balance lists its branches instead of pay, receive and payload", key))
+			err = errors.Join(err, fmt.Errorf("participant.%s: it must contain {account} and {amount}; a participant without a balance lists its branches or requests instead of pay, receive and payload", key))
 		}
 	}
-	if !p.HasBalance() && (!strings.Contains(p.Open, "{account}") || p.Replicated != nil) {
+	if !p.HasBalance() && (p.opensAccounts() && !strings.Contains(p.Open, "{account}") || p.Replicated != nil) {
 		err = errors.Join(err, errors.New("participant.open: without a balance, it must contain {account}, and the key replicated does not apply"))
 	}
 	if p.Account == "" {

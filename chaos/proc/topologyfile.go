@@ -13,7 +13,6 @@ import (
 	"strings"
 
 	"github.com/lockstep-tx/lockstep/deploy/local"
-	"github.com/lockstep-tx/lockstep/region/registry"
 )
 
 // ExtraBranch is a branch that moves no money, such as a setting. The load adds it to some transactions.
@@ -49,6 +48,7 @@ func ParseTopology(text []byte, dir string) (*Participant, error) {
 	if err != nil {
 		return nil, err
 	}
+	resolveRequests(all)
 	all = withPayerFirst(all)
 	first := &all[0]
 	if len(all) > 1 {
@@ -96,7 +96,8 @@ func (p *Participant) Valid() error {
 		}
 		errs = append(errs, err)
 	}
-	return errors.Join(errs...)
+	_, err := p.RequestSet()
+	return errors.Join(append(errs, err)...)
 }
 
 func (p *Participant) validBranches() error {
@@ -131,12 +132,11 @@ func (p *Participant) validBody(key, template string) error {
 // Warnings lists likely mistakes that do not stop the scenarios.
 func (p *Participant) Warnings() (all []string) {
 	for _, one := range p.all() {
-		table := registry.NewTable([]registry.Participant{{Name: "sample", AccountField: one.Account}})
 		payload := one.Payload
-		if !one.HasBalance() {
+		if !one.HasBalance() && len(one.Branches) > 0 {
 			payload = one.Branches[0].Payload
 		}
-		if table.Account(registry.Scheme+"sample", "", one.sampleBody(payload)) != sampleAccount {
+		if payload != "" && one.AccountOf(one.sampleBody(payload)) != sampleAccount {
 			all = append(all, fmt.Sprintf("%s: the payload has no {account} in its account_field %q; clients that name no account would reach the wrong region",
 				cmp.Or(one.Name, "participant"), one.Account))
 		}

@@ -30,8 +30,8 @@ func Careless() Scenario {
 
 // CarelessSurviving is Careless under --survive region.
 func CarelessSurviving() Scenario {
-	s := Careless()
-	s.ID, s.Title, s.Three, s.Survive = s.ID+"-survive", s.Title+", under --survive region", true, true
+	s := Careless().Surviving()
+	s.ID += "-survive"
 	return s
 }
 

@@ -58,18 +58,25 @@ func (r *running) compareAfterRetries(ctx context.Context) error {
 	return err
 }
 
-func (in *inspection) run(ctx context.Context, e *check.Evidence) (err error) {
+// compare reads both regions, unless the accounts are pinned. once is as for converged.
+func (in *inspection) compare(ctx context.Context, once bool) (err error) {
 	if in.replicas, in.records, err = in.member.Replication(ctx); err != nil {
 		return err
 	}
 	in.found.Pinned = !in.replicas && !in.member.Shared()
 	if !in.found.Pinned {
-		in.found.Regions, err = in.converged(ctx, e.Part)
+		in.found.Regions, err = in.converged(ctx, once)
 	}
-	if err != nil || e.Part {
+	return err
+}
+
+func (in *inspection) run(ctx context.Context, e *check.Evidence) (err error) {
+	if err := in.compare(ctx, e.Part); err != nil || e.Part {
 		return err
 	}
 	if in.s.retries == nil && !in.s.isCareless {
+		// The probes below open further accounts and post single branches, which would break the invariants.
+		e.Application.Readings = append(e.Application.Readings, in.lastingReadings(ctx, in.member)...)
 		for _, b := range in.member.Branches {
 			in.found.Extras = append(in.found.Extras, b.Name)
 		}
@@ -186,7 +193,7 @@ func columnsOf(t *proc.AccountTable) []check.Column {
 // fromAPI reads the balances route. Its key ACCOUNT is the field "balance", and ACCOUNT:NAME is the field NAME.
 func (in *inspection) fromAPI(ctx context.Context, region int) (check.States, error) {
 	values, err := in.member.BalancesIn(ctx, region)
-	accounts := slices.Concat(in.d.Regions[0].Accounts, in.d.Regions[1].Accounts)
+	accounts := slices.Concat(in.d.Regions[0].Accounts, in.d.Regions[1].Accounts, in.d.RequestAccounts)
 	states := check.States{}
 	for key, value := range values {
 		if id, field, _ := strings.Cut(key, ":"); slices.Contains(accounts, id) {

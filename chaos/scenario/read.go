@@ -148,7 +148,7 @@ func (r *running) driving(ctx context.Context) bool {
 
 // gathered is the evidence that came together while the run went on.
 func (r *running) gathered() *check.Evidence {
-	e := &check.Evidence{Opened: r.d.Opened, Ops: r.log.Ops(), Windows: append([]check.Window{r.win}, r.crashes...), Lagged: r.lagged, Snapshots: r.snaps, Reaches: r.reach, Glimpses: r.seen, Plants: r.plants, GivenUp: r.givenUp}
+	e := &check.Evidence{Opened: r.d.Opened, Ops: r.log.Ops(), Windows: append([]check.Window{r.win}, r.crashes...), Lagged: r.lagged, Snapshots: r.snaps, Reaches: r.reach, Glimpses: r.seen, Plants: r.plants, GivenUp: r.givenUp, Application: r.application}
 	r.res.Ops, r.res.Timeline, r.res.Windows = len(e.Ops), Timeline(e.Ops), e.Windows
 	r.res.Latencies = latencies(e.Ops)
 	for _, op := range e.Ops {
@@ -162,7 +162,7 @@ func (r *running) gathered() *check.Evidence {
 // soFar gathers, of a run that was broken off, what needs nothing to be at rest: what clients and participants were asked and told,
 // and what was written of slots' owners.
 func (r *running) soFar(ctx context.Context) (*check.Evidence, error) {
-	e := &check.Evidence{Ops: r.log.Ops(), Part: true}
+	e := &check.Evidence{Ops: r.log.Ops(), Part: true, Application: r.application}
 	if r.o.System != nil {
 		return e, nil
 	}

@@ -51,9 +51,12 @@ type running struct {
 	recovering atomic.Bool
 	// clients are the load; nil of another system.
 	clients *workload.Load
-	env     fault.Env
-	res     Result
-	win     check.Window
+	// requests is nil unless a topology lists any. application has what their rehearsal has found.
+	requests    *workload.Requests
+	application check.Application
+	env         fault.Env
+	res         Result
+	win         check.Window
 	// until is when the fault began to heal; plan is what was drawn.
 	until int64
 	plan  *Schedule
@@ -86,7 +89,7 @@ func (r *running) scaled(d time.Duration) time.Duration {
 // runOnce makes one attempt at a scenario.
 func runOnce(ctx context.Context, s Scenario, o Options) (res Result) {
 	began := time.Now()
-	r := &running{s: s, o: o, log: history.New(), res: Result{ID: s.ID, Title: s.Title, Seed: o.Seed}}
+	r := &running{s: s, o: o, log: history.New(), res: Result{ID: s.ID, Title: s.Title, Seed: o.Seed, Survive: s.Survive}}
 	defer func() {
 		if p := recover(); p != nil {
 			res = r.res
@@ -221,22 +224,26 @@ func (r *running) play(ctx context.Context) (e *check.Evidence, err error) {
 	}
 	if err := r.underCheckedLoad(ctx); r.res.Unstarted {
 		return nil, err
+	} else if errors.Is(err, errRehearsalFailed) {
+		r.res.Effective.What, r.res.Recovered.What = "none was injected, because "+err.Error(), "does not apply"
+		return r.soFar(ctx)
 	} else if err != nil {
 		e, serr := r.soFar(ctx)
 		return e, errors.Join(r.res.unlessAborted(err), serr)
 	}
 	endTurn()
+	r.awaitRejoin(ctx)
 	r.quiet(ctx)
 	return r.read(ctx)
 }
 
 // underLoad runs the load and, in it, the fault.
 func (r *running) underLoad(ctx context.Context) error {
-	o := workload.Options{Seed: r.o.Seed, Lanes: r.o.Lanes, TryLimit: r.s.TryLimit, Timeout: transactionLimit, RetryLimit: 2, Repeats: !r.s.Lost, Global: globalPercent}
+	o := workload.Options{Seed: r.o.Seed, Lanes: r.o.Lanes, TryLimit: r.s.TryLimit, Timeout: transactionLimit, RetryLimit: 2, Repeats: !r.s.Lost, Global: globalPercent, Survive: r.s.Survive}
 	if o.TryLimit == 0 {
 		o.TryLimit = time.Second
 	}
-	o.Extras = r.o.Participant != nil
+	o.Extras, o.Requests = r.o.Participant != nil, r.requests
 	o.TryLimit <<= r.o.stretch
 	o.Timeout <<= r.o.stretch
 	o.Patience = workload.AnswerLimit << r.o.stretch
@@ -287,7 +294,7 @@ func (r *running) inject(ctx context.Context) (fault.Active, error) {
 	if r.o.Disabled {
 		f = fault.Disabled{Fault: f}
 	}
-	r.win = check.Window{Fault: f.Name(), InFlight: len(r.log.Flying()), Crash: r.s.Crash, Drift: r.s.Drift, Lost: r.s.Lost, Injected: r.log.Now()}
+	r.win = check.Window{Fault: f.Name(), InFlight: len(r.log.Flying()), Crash: r.s.Crash, Drift: r.s.Drift, Lost: r.s.Lost || r.s.Survive, Injected: r.log.Now()}
 	r.res.InFlight = r.win.InFlight
 	r.rage(true)
 	active, err := f.Inject(ctx, r.env)
@@ -466,5 +473,5 @@ func (r *running) enough() bool {
 			aborted++
 		}
 	}
-	return asked >= operationsWanted && aborted >= abortsWanted
+	return asked >= operationsWanted && aborted >= abortsWanted && r.hasEveryRequestCommitted(ops)
 }

@@ -157,7 +157,7 @@ func Find(ids []string) ([]Scenario, error) {
 	if len(ids) == 0 {
 		return All(), nil
 	}
-	known := slices.Concat(All(), Nightly(), []Scenario{Unattended(), UnattendedPairs(), Careless(), CarelessSurviving()})
+	known := slices.Concat(All(), Nightly(), []Scenario{Unattended(), UnattendedPairs(), SlowRegion(), Careless(), CarelessSurviving()})
 	var out []Scenario
 	for _, id := range ids {
 		n := len(out)
@@ -252,6 +252,8 @@ type Result struct {
 	Availability []Phase `json:"availability,omitempty"`
 	// Rare is how often what is to happen sometimes did: of a whole set, each is to be seen.
 	Rare []check.Rare `json:"sometimes,omitempty"`
+	// Survive means that the coordinators ran with --survive region.
+	Survive bool `json:"survive,omitempty"`
 	// Inapplicable means that it was skipped because it cannot apply to these participants on any machine. A strict run accepts that.
 	Inapplicable bool `json:"inapplicable,omitempty"`
 	// Harness is an error of the suite itself.

@@ -40,6 +40,8 @@ type Schedule struct {
 	Participant *proc.Participant `json:"participant,omitempty"`
 	// Volumes are the parts that had a volume of their own.
 	Volumes []string `json:"volumes,omitempty"`
+	// Survive means that the coordinators ran with --survive region.
+	Survive bool `json:"survive,omitempty"`
 }
 
 // Planned is when a fault was there, and what it drew.
@@ -130,7 +132,7 @@ func (s *Schedule) Faultless() *Schedule {
 
 // schedule is what this run has drawn.
 func (r *running) schedule(load *workload.Load) *Schedule {
-	s := &Schedule{Version: scheduleVersion, Scenario: r.s.ID, Seed: r.o.Seed, Lanes: r.o.Lanes, Operations: load.Made(), Participant: r.o.Participant, Volumes: r.volumes()}
+	s := &Schedule{Version: scheduleVersion, Scenario: r.s.ID, Seed: r.o.Seed, Lanes: r.o.Lanes, Operations: load.Made(), Participant: r.o.Participant, Volumes: r.volumes(), Survive: r.s.Survive}
 	switch scheme, _, _ := strings.Cut(r.wallets(), ":"); scheme {
 	case "":
 	case "postgres", "postgresql":

@@ -65,7 +65,7 @@ func (r *running) exercise(ctx context.Context) error {
 
 func (r *running) commits() (n int) {
 	for _, op := range r.log.Ops() {
-		if (op.Kind == history.Execute || op.Kind == history.Commit) && op.Value == history.Committed {
+		if (op.Kind == history.Execute || op.Kind == history.Commit) && op.Request == nil && op.Value == history.Committed {
 			n++
 		}
 	}

@@ -108,6 +108,12 @@ func (r *running) underCheckedLoad(ctx context.Context) error {
 	}
 	mistake := r.checkReads(ctx)
 	if mistake == nil {
+		mistake = r.rehearse(ctx)
+		if _, isMistake := errors.AsType[mistakeError](mistake); mistake != nil && (!isMistake || ctx.Err() != nil) {
+			return mistake
+		}
+	}
+	if mistake == nil {
 		ctx, cancel := context.WithCancel(ctx)
 		var watcher sync.WaitGroup
 		watcher.Go(func() {
@@ -118,7 +124,8 @@ func (r *running) underCheckedLoad(ctx context.Context) error {
 		})
 		err := r.underLoad(ctx)
 		cancel()
-		if watcher.Wait(); mistake == nil {
+		watcher.Wait()
+		if mistake = cmp.Or(mistake, r.requests.Err()); mistake == nil {
 			return err
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/chaos/history"
+	"github.com/lockstep-tx/lockstep/chaos/internal/requests"
 	"github.com/lockstep-tx/lockstep/region/delay"
 )
 
@@ -24,8 +25,12 @@ type Operation struct {
 	Global bool `json:"global,omitempty"`
 	// Sequence, unless it is 0, selects an extra branch and is its {sequence}.
 	Sequence int64 `json:"sequence,omitempty"`
+	// Request is as in history.Op.
+	Request *history.Request `json:"request,omitempty"`
 
 	think time.Duration
+	// instance is set only when a request is first sent.
+	instance *requests.Instance
 }
 
 // Made are the operations so far, in the order in which they began.

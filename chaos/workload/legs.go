@@ -45,6 +45,9 @@ func Branches(d *proc.Deployment, from, to string, amount int64) (branches []cli
 
 // branches returns an operation's payment, and the extra branch that its sequence number selects.
 func (l *Load) branches(p *Operation) []client.Branch {
+	if p.Request != nil {
+		return l.o.Requests.branches(p)
+	}
 	branches := Branches(l.d, p.From, p.To, p.Amount)
 	var extras []leg
 	for _, m := range l.d.Members() {

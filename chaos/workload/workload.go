@@ -61,6 +61,10 @@ type Options struct {
 	Made []Operation
 	// Extras adds the topology's extra branches to some transactions.
 	Extras bool
+	// Requests are sent besides the transfers, unless it is nil.
+	Requests *Requests
+	// Survive means that the coordinators run with --survive region.
+	Survive bool
 	// Patience is how long a client waits, if that is longer than AnswerLimit.
 	Patience time.Duration
 }
@@ -86,6 +90,11 @@ type Load struct {
 // Start starts the clients. Stop ends them.
 func Start(ctx context.Context, d *proc.Deployment, log *history.Log, o Options) (*Load, error) {
 	l := &Load{o: o, d: d, log: log, http: http.Client{Timeout: max(AnswerLimit, o.Patience), Transport: &http.Transport{MaxIdleConnsPerHost: 64}}}
+	for _, p := range o.Made {
+		if p.Request != nil && !o.Requests.has(p.Request) {
+			return l, fmt.Errorf("the schedule's topology has no request %s with the branches of %s", p.Request.Name, p.Gid)
+		}
+	}
 	for i, r := range d.Regions {
 		for _, addr := range r.GRPC {
 			c, err := client.Dial(addr, client.WithDialOptions(grpc.WithConnectParams(grpc.ConnectParams{
@@ -190,7 +199,7 @@ func (s *lane) repeats(p *Operation) bool {
 	}
 	of := from[int(p.Via)%len(from)]
 	p.Gid, p.From, p.To, p.Amount, p.Global = of.Gid, of.From, of.To, of.Amount, of.Global
-	p.Sequence = of.Sequence
+	p.Sequence, p.Request = of.Sequence, of.Request
 	if p.Kind == history.Other {
 		p.Amount++
 	}
@@ -228,6 +237,10 @@ func (s *lane) plan(k int) Operation {
 	if stray {
 		home = to
 	}
+	if s.o.Requests != nil && k%requestEvery == 1 && s.planRequest(&p, k, from, to) {
+		p.Global = global
+		return p
+	}
 	switch {
 	case s.o.Repeats && kind < 3:
 		p.Kind = history.Again
@@ -260,7 +273,7 @@ func (s *lane) plan(k int) Operation {
 
 // op is an operation as the history has it.
 func (s *lane) op(p *Operation) history.Op {
-	return history.Op{Client: s.id, Kind: p.Kind, Gid: p.Gid, Region: s.d.Regions[s.at].Name, From: p.From, To: p.To, Amount: p.Amount, Over: p.Amount == overdraft, Global: p.Global}
+	return history.Op{Client: s.id, Kind: p.Kind, Gid: p.Gid, Region: s.d.Regions[s.at].Name, From: p.From, To: p.To, Amount: p.Amount, Over: p.Amount == overdraft, Global: p.Global, Request: p.Request}
 }
 
 // tx is an operation as the coordinator is asked for it.
@@ -322,8 +335,11 @@ func (s *lane) execute(p *Operation) history.Outcome {
 		return s.client(p).Execute(ctx, s.tx(p), client.Decided)
 	})
 	o := s.end(op, st, err)
+	if p.instance != nil {
+		s.o.Requests.learn(p.instance, op.Value)
+	}
 	if p.Kind == history.Execute {
-		if s.executed = keep(s.executed, p); o == history.OK {
+		if s.executed = keep(s.executed, p); o == history.OK && p.Request == nil {
 			s.known = keep(s.known, p)
 		}
 	}
@@ -395,8 +411,12 @@ func (s *lane) late(p *Operation) {
 // answer makes a try as a client does, without a fence. Status 0 means no answer.
 func (s *lane) answer(ctx context.Context, gid string, l leg) (status int, body string) {
 	q := url.Values{"gid": {gid}, "trans_type": {"tcc"}, "branch_id": {l.id()}, "op": {"try"}}
-	for i := range s.d.Regions {
-		base := l.member.URLs[(s.home(l.account)+i)%2]
+	regions, err := s.tryRegions(ctx, l)
+	if err != nil {
+		return 0, err.Error()
+	}
+	for _, region := range regions {
+		base := l.member.URLs[region]
 		code, raw, err := web.Request{Client: &s.http, Method: http.MethodPost, URL: base + l.paths.Try + "?" + q.Encode(), Body: l.payload}.Send(ctx)
 		if err != nil {
 			return 0, err.Error()

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"slices"
 	"time"
@@ -22,7 +23,7 @@ type ciCmd struct {
 	Without  []string      `help:"Exclude these scenarios." placeholder:"ID"`
 	Bin      string        `help:"Directory of the lockstep binary. Defaults to this program's directory." type:"path"`
 	DB       string        `help:"Server on which the participants' databases are created. Defaults to SQLite files." name:"db" placeholder:"postgres://…|mysql://…"`
-	Survive  survivalMode  `help:"With region: replace the manual failover O3-forced with O3-unattended, and run that and the careless client under lockstep serve --survive region." placeholder:"region"`
+	Survive  survivalMode  `help:"With region: run every scenario of the set under lockstep serve --survive region, replace the manual failover O3-forced with O3-unattended, and add slow-region." placeholder:"region"`
 }
 
 // Run runs the participant set, and stops at the first violation.
@@ -30,15 +31,36 @@ func (c *ciCmd) Run(ctx context.Context, out io.Writer) error {
 	if c.Topology == "" {
 		return usageError{errors.New("--topology requires a file")}
 	}
-	run := runCmd{Topology: c.Topology, Out: c.Out, Seed: c.Seed, Budget: &c.Budget, Without: c.Without, Bin: c.Bin, DB: c.DB,
-		Scenario: participantSet, Lanes: 16, Shared: true, Strict: true}
+	return c.asRun().Run(ctx, out)
+}
+
+func (c *ciCmd) asRun() *runCmd {
+	run := &runCmd{Topology: c.Topology, Out: c.Out, Seed: c.Seed, Budget: &c.Budget, Without: c.Without, Bin: c.Bin, DB: c.DB,
+		Scenario: participantSet, Lanes: 16, Shared: true, Strict: true, survive: c.Survive != ""}
 	if len(c.Scenario) > 0 {
 		run.Scenario = c.Scenario
+	} else if run.survive {
+		run.Scenario = append(slices.Clone(participantSet), scenario.SlowRegion().ID)
 	}
-	if c.Survive != "" {
+	if run.survive {
 		run.Scenario, run.Without = underSurvival(run.Scenario), underSurvival(run.Without)
 	}
-	return run.Run(ctx, out)
+	return run
+}
+
+// switchToSurvival puts the scenarios of participantSet under --survive region. The others may expect an operator, or no failover.
+func switchToSurvival(out io.Writer, list []scenario.Scenario) {
+	for i, s := range list {
+		if s.Survive || slices.Contains(participantSet, s.ID) {
+			list[i] = s.Surviving()
+		} else {
+			warnOfNoSurvival(out, s.ID)
+		}
+	}
+}
+
+func warnOfNoSurvival(out io.Writer, id string) {
+	fmt.Fprintf(out, "WARNING: a scenario outside the CI set will run without --survive region: %s\n", id)
 }
 
 func underSurvival(ids []string) []string {

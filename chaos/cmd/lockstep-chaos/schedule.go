@@ -66,6 +66,9 @@ func (r *replayer) once(s *scenario.Schedule) (scenario.Result, error) {
 		return scenario.Result{}, err
 	}
 	found[0].Wallets = s.Wallets
+	if s.Survive {
+		found[0] = found[0].Surviving()
+	}
 	r.runs++
 	res := scenario.Run(r.ctx, found[0], scenario.Options{Dir: filepath.Join(r.Out, fmt.Sprintf("run-%d", r.runs)), Bin: r.Bin, Seed: s.Seed, Lanes: s.Lanes, Slow: r.slow, Schedule: s,
 		Quiet: r.Wait, Env: r.Env, Journal: r.Journal, MySQL: r.MySQL, Devctl: r.Devctl, Previous: r.Previous, Participant: s.Participant, Say: func(string, ...any) {}})

@@ -52,6 +52,9 @@ type runCmd struct {
 	Verbose   bool           `help:"Print each injection and scan of the drift sweep."`
 	sweepFlags
 	profileFlags
+
+	// survive is set by ci --survive region.
+	survive bool
 }
 
 // lanesDefault is that of runCmd.Lanes.
@@ -90,9 +93,12 @@ func (c *runCmd) Run(ctx context.Context, out io.Writer) error {
 	if sweeps && len(c.Scenario) > 0 && c.NoFault {
 		return usageError{errors.New("--no-fault: this does not apply to the drift sweep; name only other scenarios, or run its control with --scenario E0")}
 	}
-	list, err := c.list(ids)
+	list, err := c.list(out, ids)
 	if err != nil {
 		return usageError{err}
+	}
+	if c.survive && sweeps {
+		warnOfNoSurvival(out, sweepID)
 	}
 	// With nothing named the sweep is part of the pull-request set, if it supports the participant.
 	sweeps = sweeps && !slices.Contains(c.Without, sweepID) && unsupported == nil && !c.NoFault
@@ -135,7 +141,10 @@ func (c *runCmd) Run(ctx context.Context, out io.Writer) error {
 
 // again is the command that draws the same once more, with what was given to this one.
 func (c *runCmd) again(res *scenario.Result) string {
-	also := ""
+	command, also := "run", ""
+	if c.survive {
+		command, also = "ci", " --survive region"
+	}
 	if c.production() != nil {
 		also += " --profile production"
 	}
@@ -145,16 +154,16 @@ func (c *runCmd) again(res *scenario.Result) string {
 	if kind, _, ok := strings.Cut(c.DB, ":"); ok {
 		also += " --db " + kind + "://…" // it may hold a password
 	}
-	if c.Lanes != lanesDefault {
+	if c.Lanes != lanesDefault && !c.survive {
 		also += fmt.Sprintf(" --lanes %d", c.Lanes)
 	}
 	if also == "" {
 		return ""
 	}
-	if c.Shared {
+	if c.Shared && !c.survive {
 		also += " --shared"
 	}
-	return fmt.Sprintf("%s run --scenario %s --seed %d%s --out chaos-again", os.Args[0], res.ID, res.Seed, also)
+	return fmt.Sprintf("%s %s --scenario %s --seed %d%s --out chaos-again", os.Args[0], command, res.ID, res.Seed, also)
 }
 
 // summarize adds the run to the page that a CI system shows beside its job; "" for none.
@@ -170,7 +179,7 @@ func summarize(run *report.Run, path string) error {
 }
 
 // list is what is to run.
-func (c *runCmd) list(ids []string) ([]scenario.Scenario, error) {
+func (c *runCmd) list(out io.Writer, ids []string) ([]scenario.Scenario, error) {
 	without, classes, _, err := parted(c.Without)
 	if err != nil {
 		return nil, err
@@ -204,7 +213,11 @@ func (c *runCmd) list(ids []string) ([]scenario.Scenario, error) {
 	default:
 		list = set
 	}
-	return slices.DeleteFunc(list, func(s scenario.Scenario) bool { return slices.Contains(c.Without, s.ID) }), nil
+	list = slices.DeleteFunc(list, func(s scenario.Scenario) bool { return slices.Contains(c.Without, s.ID) })
+	if c.survive {
+		switchToSurvival(out, list)
+	}
+	return list, nil
 }
 
 // bed says what the run is on.
@@ -239,13 +252,15 @@ func (listCmd) Run(out io.Writer) error {
 	}
 	unattended, pairs := scenario.Unattended(), scenario.UnattendedPairs()
 	describe(out, "ci --survive region; ", &unattended)
+	slow := scenario.SlowRegion()
+	describe(out, "ci --survive region; ", &slow)
 	careless, surviving := scenario.Careless(), scenario.CarelessSurviving()
 	describe(out, "ci; ", &careless)
 	describe(out, "ci --survive region; ", &surviving)
 	describe(out, "only when named; ", &pairs)
 	fmt.Fprintf(out, "%-14s the drift sweep, which injects each class of drift and measures recall: %s\n", sweepID, strings.Join(sweep.IDs(), " "))
 	fmt.Fprintf(out, "--profile production: %s %s\n", strings.Join(productionIDs(), " "), sweepID)
-	_, err := fmt.Fprintf(out, "checkers: %s %s %s\n", strings.Join(check.IDs(), " "), check.RetriesID, check.RegionsID)
+	_, err := fmt.Fprintf(out, "checkers: %s\n", strings.Join(append(check.IDs(), check.RetriesID, check.RegionsID, check.InvariantsID, check.RequestsID), " "))
 	return err
 }
 

@@ -1,0 +1,38 @@
+package scenario
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/chaos/fault"
+)
+
+// Surviving returns the scenario with its coordinators under --survive region.
+func (s Scenario) Surviving() Scenario {
+	if !s.Survive {
+		s.Title += ", under --survive region"
+	}
+	if _, isPartition := s.Fault.(fault.Between); isPartition {
+		s.Fault = fault.FailedOver{Fault: s.Fault}
+	}
+	s.Three, s.Survive = true, true
+	return s
+}
+
+// SlowRegion belongs only to the set of ci --survive region.
+func SlowRegion() Scenario {
+	return Scenario{ID: "slow-region", Title: "a region's participants answer seconds late, and it is failed over and back without a command",
+		Fault: fault.FailedOver{Fault: fault.SlowRegion{}}, Hold: 2 * time.Second, Arms: armed("I3"), Three: true, Survive: true}
+}
+
+// awaitRejoin lets a failover that the fault or a busy machine has caused run its course, before the final state is read.
+func (r *running) awaitRejoin(ctx context.Context) {
+	if !r.s.Survive || len(r.broken) > 0 {
+		return
+	}
+	// Any other error is the end of the run's time, which the next step reports.
+	if broken, isBroken := errors.AsType[*fault.Broken](fault.AwaitRejoin(ctx, r.env)); isBroken {
+		r.broken = append(r.broken, broken)
+	}
+}
