@@ -28,6 +28,11 @@ func Query(ctx context.Context, address, query string) (result Rows, _ error) {
 		if kind == "sqlite" { // Its driver would run several statements, and return the rows of only the last.
 			query = "SELECT * FROM (\n" + strings.TrimRight(query, "; \t\r\n") + "\n)"
 		}
+		if kind == "mysql" { // A statement such as DROP TABLE would commit the read-only transaction, and then run.
+			if _, err := tx.ExecContext(ctx, "SET SESSION TRANSACTION READ ONLY"); err != nil {
+				return fmt.Errorf("make the session read-only: %w", err)
+			}
+		}
 		rows, err := tx.QueryContext(ctx, query)
 		if err != nil {
 			return err
