@@ -421,7 +421,7 @@ func (r *running) heal(ctx context.Context, active fault.Active) error {
 		return fmt.Errorf("recover: %w", err)
 	}
 	var err error
-	r.res.Recovered, err = active.Recovered(ctx)
+	r.res.Recovered, err = r.recovered(ctx, active)
 	if b := (*fault.Broken)(nil); errors.As(err, &b) {
 		r.broken = append(r.broken, b)
 	} else if err != nil {

@@ -26,9 +26,18 @@ func SlowRegion() Scenario {
 		Fault: fault.FailedOver{Fault: fault.SlowRegion{}}, Hold: 2 * time.Second, Arms: armed("I3"), Three: true, Survive: true}
 }
 
+// recovered waits until a fault has healed. A region that was failed over while it kept running rejoins under two clients.
+// Each client sends as fast as it can, so all of them would leave the recovery a small share of a runner's two cores.
+func (r *running) recovered(ctx context.Context, active fault.Active) (fault.Evidence, error) {
+	if _, rejoins := r.s.Fault.(fault.FailedOver); rejoins {
+		defer r.clients.Ease()()
+	}
+	return active.Recovered(ctx)
+}
+
 // awaitRejoin lets a failover that the fault or a busy machine has caused run its course, before the final state is read.
 func (r *running) awaitRejoin(ctx context.Context) {
-	if !r.s.Survive || len(r.broken) > 0 {
+	if !r.s.Survive {
 		return
 	}
 	// Any other error is the end of the run's time, which the next step reports.

@@ -82,6 +82,7 @@ type Load struct {
 
 	storm    atomic.Pointer[Storm] // nil: there is none
 	sequence atomic.Int64
+	isEased  atomic.Bool
 
 	mu   sync.Mutex
 	made []Operation
@@ -145,7 +146,7 @@ func (l *Load) lane(ctx context.Context, n int) {
 		s.again(ctx)
 		return
 	}
-	for k := 0; ctx.Err() == nil; k++ {
+	for k := 0; s.awaitTurn(ctx); k++ {
 		p := s.plan(k)
 		s.perform(&p)
 		time.Sleep(p.think)
