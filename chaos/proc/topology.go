@@ -113,7 +113,7 @@ func (p *Participant) validKeys() error {
 	if !p.HasBalance() && (p.opensAccounts() && !strings.Contains(p.Open, "{account}") || p.Replicated != nil) {
 		err = errors.Join(err, errors.New("participant.open: without a balance, it must contain {account}, and the key replicated does not apply"))
 	}
-	if p.Account == "" {
+	if p.Account == "" && p.opensAccounts() {
 		err = errors.Join(err, errors.New("participant.account_field: it must name the payload's field with the account"))
 	}
 	return err

@@ -33,7 +33,7 @@ func startCustomers(t *testing.T) walletRun {
 // runSQL returns the text that a statement selects, if any.
 func (r walletRun) runSQL(region, statement string) (selected string) {
 	r.t.Helper()
-	db, err := sql.Open("sqlite", r.dev.defaultFile(service{Name: "wallets"}, region)+"?_pragma=busy_timeout(20000)")
+	db, err := sql.Open("sqlite", r.dev.defaultFile(service{Name: r.participant}, region)+"?_pragma=busy_timeout(20000)")
 	noError(r.t, err)
 	if err = db.QueryRowContext(r.t.Context(), statement).Scan(&selected); errors.Is(err, sql.ErrNoRows) {
 		err = nil

@@ -57,8 +57,8 @@ func loadServices(file string) ([]service, error) {
 		switch {
 		case !serviceName.MatchString(s.Name) || names[s.Name]:
 			return nil, fmt.Errorf("%s: name: %q must be unique, and have up to 24 lowercase letters, digits and hyphens", file, s.Name)
-		case len(s.Command) == 0 || !strings.HasPrefix(s.Ready, "/") || s.AccountField == "":
-			return nil, fmt.Errorf("%s: %s requires the keys command, ready (a path) and account_field", file, s.Name)
+		case len(s.Command) == 0 || !strings.HasPrefix(s.Ready, "/"):
+			return nil, fmt.Errorf("%s: %s requires the keys command and ready (a path)", file, s.Name)
 		case s.Adopt != "" && !strings.HasPrefix(s.Adopt, "/"):
 			return nil, fmt.Errorf("%s: adopt: %q is not a path, such as /adoption", file, s.Adopt)
 		}

@@ -77,8 +77,12 @@ func startSidecars(t *testing.T, file string, participants ...string) walletRun 
 	dir := t.TempDir()
 	noError(t, os.WriteFile(filepath.Join(dir, "wallets.yaml"), []byte(file), 0o600))
 	noError(t, os.WriteFile(filepath.Join(dir, "topology.yaml"), []byte(topology), 0o600))
+	return startTopology(t, filepath.Join(dir, "topology.yaml"), "wallets")
+}
+
+func startTopology(t *testing.T, topology, participant string) walletRun {
 	d := new(dev)
-	config := Config{Lockstep: program(t), Dir: filepath.Join(dir, "dev"), Topology: filepath.Join(dir, "topology.yaml"), Survive: true}
+	config := Config{Lockstep: program(t), Dir: filepath.Join(t.TempDir(), "dev"), Topology: topology, Survive: true}
 	_, stop := startDev(t, d, config)
 	t.Cleanup(func() {
 		defer stop()
@@ -88,7 +92,7 @@ func startSidecars(t *testing.T, file string, participants ...string) walletRun 
 			}
 		}
 	})
-	return walletRun{entry: "east", participant: "wallets", carelessRun: &carelessRun{t: t, dev: d, lockstep: config.Lockstep, dir: config.Dir, Client: newCarelessClient(d)}}
+	return walletRun{entry: "east", participant: participant, carelessRun: &carelessRun{t: t, dev: d, lockstep: config.Lockstep, dir: config.Dir, Client: newCarelessClient(d)}}
 }
 
 // abridged returns the beginnings of a log's last lines, with each message at most three times.
