@@ -4,6 +4,9 @@ package history
 type Request struct {
 	Name     string   `json:"name"`
 	Branches []Branch `json:"branches"`
+	// Follows and Uses are the gids of the commits whose values it has, through after and from.
+	Follows string   `json:"follows,omitempty"`
+	Uses    []string `json:"uses,omitempty"`
 	// Rehearsal means that it ran alone, before the load.
 	Rehearsal bool `json:"rehearsal,omitempty"`
 }

@@ -26,6 +26,7 @@ type Requests struct {
 	d         *proc.Deployment
 	set       *requests.Set
 	generator *requests.Generator
+	earlier   *prerequisites
 
 	mu  sync.Mutex
 	err error
@@ -42,7 +43,7 @@ func OpenRequests(ctx context.Context, d *proc.Deployment) (*Requests, error) {
 			return nil, err
 		}
 	}
-	return &Requests{d: d, set: set, generator: set.Generator(d.RequestAccounts, d.Participant.FirstSerial())}, nil
+	return &Requests{d: d, set: set, earlier: newPrerequisites(), generator: set.Generator(d.RequestAccounts, d.Participant.FirstSerial())}, nil
 }
 
 // Names returns the requests' names. q may be nil.
@@ -85,7 +86,7 @@ func (s *lane) planRequest(p *Operation, k int, from, to string) bool {
 
 // fill makes p an Execute of the instance. Its gid has the request's name, so every checker's message names the request.
 func (q *Requests) fill(p *Operation, instance *requests.Instance, unique string) {
-	p.Kind, p.instance, p.Request = history.Execute, instance, &history.Request{Name: instance.Request.Name}
+	p.Kind, p.instance, p.Request = history.Execute, instance, &history.Request{Name: instance.Request.Name, Follows: instance.Follows, Uses: instance.Uses}
 	uses := map[string]int{}
 	for i, b := range instance.Request.Branches {
 		m, call := q.member(b.Participant), instance.Calls[i]
@@ -100,6 +101,7 @@ func (q *Requests) fill(p *Operation, instance *requests.Instance, unique string
 	if home := p.Request.Branches[0].Account; home != "" && !strings.ContainsAny(home, "{} ") {
 		p.Gid = "{" + home + "}" + p.Gid
 	}
+	instance.Gid = p.Gid
 }
 
 // member finds a participant whose name was checked with the topology.

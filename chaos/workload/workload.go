@@ -164,6 +164,9 @@ func (s *lane) perform(p *Operation) {
 	if !s.repeats(p) {
 		return
 	}
+	if isReplayed := s.o.Made != nil && p.Request != nil; isReplayed && !s.o.Requests.earlier.admit(p.Gid, p.Request) {
+		return
+	}
 	p.At = time.Duration(s.log.Now() - s.began)
 	s.mu.Lock()
 	s.made = append(s.made, *p)
@@ -316,6 +319,9 @@ func (s *lane) end(op *history.Op, st client.State, err error) history.Outcome {
 		o = history.Unknown // this one was refused; one before it, which got no answer, may have been done
 	}
 	s.log.End(op, o, v, err)
+	if op.Request != nil {
+		s.o.Requests.earlier.note(op)
+	}
 	if o != history.Unknown {
 		s.remember(op.Gid)
 	}

@@ -28,6 +28,9 @@ type Instance struct {
 	Request *Request
 	// Calls has an entry for each of the request's branches.
 	Calls []Call
+	// Gid is set by the caller. Follows and Uses have that of the commits in after and from.
+	Gid, Follows string
+	Uses         []string
 
 	values  map[string]datum
 	follows *Instance
@@ -95,6 +98,7 @@ func (g *Generator) generate(c *compiled, random *rand.Rand) (*Instance, error) 
 	i := &Instance{Request: c.Request, values: map[string]datum{}}
 	if c.After != "" {
 		i.follows, g.commits[c.After] = take(g.commits[c.After], random)
+		i.Follows = i.follows.Gid
 		maps.Copy(i.values, i.follows.values)
 	}
 	unused := maps.Clone(g.commits)
@@ -102,6 +106,7 @@ func (g *Generator) generate(c *compiled, random *rand.Rand) (*Instance, error) 
 		from := c.Values[name].From
 		var earlier *Instance
 		earlier, unused[from] = take(unused[from], random)
+		i.Uses = append(i.Uses, earlier.Gid)
 		for field, value := range earlier.values {
 			i.values[name+"."+field] = value
 		}
