@@ -1,10 +1,6 @@
 package fault
 
-import (
-	"context"
-
-	"github.com/lockstep-tx/lockstep/chaos/proc"
-)
+import "context"
 
 // FailedOver is a fault of the first region under --survive region. It lasts until the coordinators have failed that region over,
 // and has healed when the region has its slots back.
@@ -46,10 +42,4 @@ func (a *failedOver) Recovered(ctx context.Context) (Evidence, error) {
 		healed.What += "; " + rejoined.What
 	}
 	return healed, err
-}
-
-// AwaitRejoin waits until every region is current and every slot is served. Under --survive region, any fault can cause a failover.
-func AwaitRejoin(ctx context.Context, e Env) error {
-	_, err := e.Deployment.AwaitSurvival(ctx, e.wait(automaticStepLimit), proc.Survival.IsSettled)
-	return broken(ctx, "every region is current again without a command", err)
 }

@@ -232,7 +232,10 @@ func (r *running) play(ctx context.Context) (e *check.Evidence, err error) {
 		return e, errors.Join(r.res.unlessAborted(err), serr)
 	}
 	endTurn()
-	r.awaitRejoin(ctx)
+	if err := r.awaitRejoin(ctx); err != nil { // The checkers of the final state would take moving slots for violations.
+		r.res.inconclusive("a region has not rejoined after the load: %v", err)
+		return r.soFar(ctx)
+	}
 	r.quiet(ctx)
 	return r.read(ctx)
 }

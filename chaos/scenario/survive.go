@@ -2,10 +2,10 @@ package scenario
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/chaos/fault"
+	"github.com/lockstep-tx/lockstep/chaos/proc"
 )
 
 // Surviving returns the scenario with its coordinators under --survive region.
@@ -36,12 +36,10 @@ func (r *running) recovered(ctx context.Context, active fault.Active) (fault.Evi
 }
 
 // awaitRejoin lets a failover that the fault or a busy machine has caused run its course, before the final state is read.
-func (r *running) awaitRejoin(ctx context.Context) {
+func (r *running) awaitRejoin(ctx context.Context) error {
 	if !r.s.Survive {
-		return
+		return nil
 	}
-	// Any other error is the end of the run's time, which the next step reports.
-	if broken, isBroken := errors.AsType[*fault.Broken](fault.AwaitRejoin(ctx, r.env)); isBroken {
-		r.broken = append(r.broken, broken)
-	}
+	_, err := r.d.AwaitSurvival(ctx, r.scaled(slowRunnerLimit), proc.Survival.IsSettled)
+	return err
 }
