@@ -26,6 +26,7 @@ type service struct {
 // chaosKeys are accepted and not used.
 type chaosKeys struct {
 	Payload, Open, Balances, Scale, Overdraft any
+	Requests, Invariants                      any
 	Pay, Receive                              struct{ Try, Confirm, Cancel any }
 	Replicated                                struct{ Table, ID, Available, Held any }
 	Branches                                  []struct{ Name, Try, Confirm, Cancel, Payload, Exclusive any }
