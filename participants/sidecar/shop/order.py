@@ -1,4 +1,4 @@
-"""Takes an order, captures a part of its hold, and erases the customer: client.py COORDINATOR_URL[,URL...] SIDECAR_URL[,URL...]."""
+"""Takes an order, captures a part of its hold, and erases the customer: order.py COORDINATOR_URL[,URL...] SIDECAR_URL[,URL...]."""
 
 import sys
 from pathlib import Path
