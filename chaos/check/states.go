@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"regexp"
 	"strings"
 
@@ -22,6 +23,13 @@ type State struct {
 
 // States are accounts by id.
 type States map[string]State
+
+// Used leaves out the accounts that have no posting, no hold and no value.
+func (s States) Used() States {
+	used := maps.Clone(s)
+	maps.DeleteFunc(used, func(_ string, a State) bool { return a.Postings == "0/0" && a.Fields["state"] == "{}" })
+	return used
+}
 
 // Set stores one field of an account.
 func (s States) Set(account, field, value string) {

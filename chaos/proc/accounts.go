@@ -86,7 +86,7 @@ func (d *Deployment) reserve(ctx context.Context) (err error) {
 func (d *Deployment) openEverywhere(ctx context.Context, id string) error {
 	d.Opened[d.currency[id]] += Deposit
 	for _, m := range d.others {
-		if !m.opensAccounts() {
+		if !m.OpensAccounts() {
 			continue
 		}
 		if err := d.OpenAt(ctx, m, id, Deposit); err != nil {

@@ -108,12 +108,12 @@ func (p *Participant) getsDatabase() bool {
 	return strings.Contains(words, "{db") || strings.Contains(words, "{jdbc_url}")
 }
 
-// opensAccounts is false for a participant whose rows come only from requests.
-func (p *Participant) opensAccounts() bool {
+// OpensAccounts is false for a participant whose rows come only from requests.
+func (p *Participant) OpensAccounts() bool {
 	return p.HasBalance() || len(p.Branches) > 0 || p.OpenPath+p.Open != ""
 }
 
-func (p *Participant) opensRequestAccounts() bool { return p.InRequests && p.opensAccounts() }
+func (p *Participant) opensRequestAccounts() bool { return p.InRequests && p.OpensAccounts() }
 
 // AccountOf returns the account that a coordinator finds in a payload, or "".
 func (p *Participant) AccountOf(payload []byte) string {

@@ -46,7 +46,7 @@ func TestParticipantsMayHaveOnlyRequests(t *testing.T) {
 	if err := p.Valid(); err != nil || !p.IsCompanion() || len(p.Warnings()) > 0 {
 		t.Fatalf("%v, %q in %s", err, p.Warnings(), stored)
 	}
-	if cards, books := p.Others[0], p.Others[1]; cards.Requests[0].Branches[0].Participant != "cards" || !cards.opensRequestAccounts() || books.opensAccounts() {
+	if cards, books := p.Others[0], p.Others[1]; cards.Requests[0].Branches[0].Participant != "cards" || !cards.opensRequestAccounts() || books.OpensAccounts() {
 		t.Errorf("%s", stored)
 	}
 }

@@ -78,7 +78,7 @@ var ours = Participant{
 func (p *Participant) validKeys() error {
 	err := errors.Join(p.validReplicated(), p.validPlacement(), p.validInvariants())
 	paths := [][2]string{{"ready", p.Ready}}
-	if p.opensAccounts() {
+	if p.OpensAccounts() {
 		paths = append(paths, [2]string{"open_path", p.OpenPath})
 	}
 	if p.HasBalance() {
@@ -110,10 +110,10 @@ func (p *Participant) validKeys() error {
 			err = errors.Join(err, fmt.Errorf("participant.%s: it must contain {account} and {amount}; a participant without a balance lists its branches or requests instead of pay, receive and payload", key))
 		}
 	}
-	if !p.HasBalance() && (p.opensAccounts() && !strings.Contains(p.Open, "{account}") || p.Replicated != nil) {
+	if !p.HasBalance() && (p.OpensAccounts() && !strings.Contains(p.Open, "{account}") || p.Replicated != nil) {
 		err = errors.Join(err, errors.New("participant.open: without a balance, it must contain {account}, and the key replicated does not apply"))
 	}
-	if p.Account == "" && p.opensAccounts() {
+	if p.Account == "" && p.OpensAccounts() {
 		err = errors.Join(err, errors.New("participant.account_field: it must name the payload's field with the account"))
 	}
 	return err

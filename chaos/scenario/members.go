@@ -175,6 +175,10 @@ func (in *inspection) regions(ctx context.Context) (both check.Comparison, err e
 
 func (in *inspection) fromDatabase(ctx context.Context, region int) (check.States, error) {
 	address, t := in.member.Databases[region].Address, in.member.Replicated
+	if !in.member.OpensAccounts() { // A cancelled insert leaves an empty record, and only in the account's home.
+		states, err := check.ReadStates(ctx, address)
+		return states.Used(), err
+	}
 	if t == nil {
 		return check.ReadStates(ctx, address)
 	}

@@ -49,18 +49,20 @@ func (c *ciCmd) asRun() *runCmd {
 }
 
 // switchToSurvival puts the scenarios of participantSet under --survive region. The others may expect an operator, or no failover.
-func switchToSurvival(out io.Writer, list []scenario.Scenario) {
+func switchToSurvival(out io.Writer, list []scenario.Scenario) error {
 	for i, s := range list {
 		if s.Survive || slices.Contains(participantSet, s.ID) {
 			list[i] = s.Surviving()
-		} else {
-			warnOfNoSurvival(out, s.ID)
+		} else if err := warnOfNoSurvival(out, s.ID); err != nil {
+			return err
 		}
 	}
+	return nil
 }
 
-func warnOfNoSurvival(out io.Writer, id string) {
-	fmt.Fprintf(out, "WARNING: a scenario outside the CI set will run without --survive region: %s\n", id)
+func warnOfNoSurvival(out io.Writer, id string) error {
+	_, err := fmt.Fprintf(out, "WARNING: a scenario outside the CI set will run without --survive region: %s\n", id)
+	return err
 }
 
 func underSurvival(ids []string) []string {

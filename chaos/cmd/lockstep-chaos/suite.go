@@ -98,7 +98,9 @@ func (c *runCmd) Run(ctx context.Context, out io.Writer) error {
 		return usageError{err}
 	}
 	if c.survive && sweeps {
-		warnOfNoSurvival(out, sweepID)
+		if err := warnOfNoSurvival(out, sweepID); err != nil {
+			return err
+		}
 	}
 	// With nothing named the sweep is part of the pull-request set, if it supports the participant.
 	sweeps = sweeps && !slices.Contains(c.Without, sweepID) && unsupported == nil && !c.NoFault
@@ -215,7 +217,7 @@ func (c *runCmd) list(out io.Writer, ids []string) ([]scenario.Scenario, error) 
 	}
 	list = slices.DeleteFunc(list, func(s scenario.Scenario) bool { return slices.Contains(c.Without, s.ID) })
 	if c.survive {
-		switchToSurvival(out, list)
+		return list, switchToSurvival(out, list)
 	}
 	return list, nil
 }

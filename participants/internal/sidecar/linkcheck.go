@@ -23,7 +23,8 @@ func (l *layout) checkUniqueIndex(index *catalog.Index) {
 			"or drop it and state the rule under unique", index.Name, l.Table, err)
 		return
 	}
-	isKey := catalog.HasAll(rule.Columns, l.key.names()) && !(rule.FoldsCase && slices.ContainsFunc(l.key, isTextual))
+	foldsIDs := rule.FoldsCase && slices.ContainsFunc(l.key, isTextual)
+	isKey := catalog.HasAll(rule.Columns, l.key.names()) && !foldsIDs
 	if isKey || slices.ContainsFunc(l.links, func(k link) bool { return l.covers(k, rule) }) {
 		return
 	}
