@@ -55,16 +55,24 @@ func (c *credits) open(ctx context.Context, opening string) error {
 			continue
 		}
 		for _, region := range c.regions {
-			group.Go(func() error {
-				response, err := c.http.Send(ctx, http.MethodPost, region+"/accounts", "", fmt.Sprintf(opening, userID(n), proc.Deposit))
-				if err == nil && response.Status != http.StatusOK && response.Status != http.StatusNoContent {
-					err = fmt.Errorf("open %s at %s: %s", userID(n), region, response)
-				}
-				return err
-			})
+			group.Go(func() error { return c.openAt(ctx, region, fmt.Sprintf(opening, userID(n), proc.Deposit)) })
 		}
 	}
 	return group.Wait()
+}
+
+// openAt repeats an opening that the other region has not confirmed yet, as --survive region requires of a client.
+func (c *credits) openAt(ctx context.Context, region, body string) error {
+	const attempts = 10
+	for attempt := 1; ; attempt++ {
+		response, err := c.http.Send(ctx, http.MethodPost, region+"/accounts", "", body)
+		if err != nil || response.Status == http.StatusOK || response.Status == http.StatusNoContent {
+			return err
+		}
+		if response.Status != http.StatusServiceUnavailable || attempt == attempts {
+			return fmt.Errorf("open %s at %s: %s", body, region, response)
+		}
+	}
 }
 
 func creditsBranch(name, account string, payload []byte) client.Branch {
