@@ -21,14 +21,16 @@ func (r *reader) readPostgreSQL(ctx context.Context) {
 	r.RowSecurity = found[0].is("has_policies")
 	r.readPostgreSQLColumns(ctx, id)
 	r.readPostgreSQLMembers(ctx, id)
+	// The parts come from pg_attribute. With generate_series, the estimated cost makes PostgreSQL compile the query at each call.
 	r.addUniques(r.query(ctx, withFamily+`SELECT c.relname::text AS name, i.indisprimary AND i.indrelid = $1::text::oid AS is_primary, a.attname::text AS col,
 			concat_ws(' ', pg_get_expr(i.indexprs, i.indrelid), pg_get_expr(i.indpred, i.indrelid),
 				CASE WHEN i.indisexclusion OR NOT i.indisvalid OR i.indrelid <> $1::text::oid THEN '1' END) AS expression,
-			CASE WHEN i.indisexclusion THEN 'EXCLUDE' ELSE pg_get_indexdef(i.indexrelid) END AS definition,
-			(SELECT o.collname::text FROM pg_collation o WHERE o.oid = i.indcollation[k] AND NOT o.collisdeterministic) AS ordering
-		FROM family f JOIN pg_index i ON i.indrelid = f.id JOIN pg_class c ON c.oid = i.indexrelid CROSS JOIN generate_series(0, i.indnkeyatts - 1) k
-			LEFT JOIN pg_attribute a ON a.attrelid = i.indrelid AND a.attnum = i.indkey[k]
-		WHERE (i.indisunique OR i.indisexclusion) AND (f.id = $1::text::oid OR NOT c.relispartition) ORDER BY c.relname, c.oid, k`, id))
+			CASE WHEN i.indisexclusion THEN 'EXCLUDE' ELSE pg_get_indexdef(i.indexrelid) END AS definition, o.collname::text AS ordering
+		FROM family f JOIN pg_index i ON i.indrelid = f.id JOIN pg_class c ON c.oid = i.indexrelid
+			JOIN pg_attribute part ON part.attrelid = i.indexrelid AND part.attnum BETWEEN 1 AND i.indnkeyatts
+			LEFT JOIN pg_attribute a ON a.attrelid = i.indrelid AND a.attnum = i.indkey[part.attnum - 1]
+			LEFT JOIN pg_collation o ON o.oid = part.attcollation AND NOT o.collisdeterministic
+		WHERE (i.indisunique OR i.indisexclusion) AND (f.id = $1::text::oid OR NOT c.relispartition) ORDER BY c.relname, c.oid, part.attnum`, id))
 	r.addForeignKeys(r.query(ctx, withFamily+`SELECT c.conname::text AS name, c.oid::text AS id, a.attname::text AS col, n.nspname::text AS parent_schema, p.relname::text AS parent, b.attname::text AS parent_col
 		FROM family f JOIN pg_constraint c ON c.conrelid = f.id CROSS JOIN generate_subscripts(c.conkey, 1) k JOIN pg_class p ON p.oid = c.confrelid JOIN pg_namespace n ON n.oid = p.relnamespace
 			JOIN pg_attribute a ON a.attrelid = c.conrelid AND a.attnum = c.conkey[k] JOIN pg_attribute b ON b.attrelid = c.confrelid AND b.attnum = c.confkey[k]

@@ -22,7 +22,11 @@ func (r *rowRegions) sweep(table string) {
 
 func TestTheShopsTablesEndEqualInAnyOrderOfPostings(t *testing.T) {
 	onEachDatabase(t, func(t *testing.T, create testdb.Create) {
-		for seed := range uint64(3) {
+		orders := uint64(5)
+		if testing.Short() {
+			orders = 1
+		}
+		for seed := range orders {
 			r := startShop(t, create)
 			r.isLagging = true
 			r.commits("checkout", checkout("o1", 2, "0s"))
@@ -33,7 +37,7 @@ func TestTheShopsTablesEndEqualInAnyOrderOfPostings(t *testing.T) {
 			r.commits("erase", `{"id":"ann","orders":["o1","o2"]}`)
 			r.commits("sign-up", `{"id":"eve","email":"ann@example.com","name":"Eve"}`)
 			rand.New(rand.NewPCG(seed, 0)).Shuffle(len(r.backlog), func(i, j int) { r.backlog[i], r.backlog[j] = r.backlog[j], r.backlog[i] })
-			if seed == 0 {
+			if seed == 1 {
 				r.arrive(r.backlog...)
 			}
 			for _, part := range r.backlog {

@@ -166,21 +166,26 @@ func (t *table) use(l *layout) {
 	}
 }
 
-// refresh follows a migration. It also takes a layout that would be refused at the start, because the open holds must end.
 func (s *Sidecar) refresh(ctx context.Context) (failures error) {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
-	defer cancel()
 	for _, t := range s.tables {
-		switch l, err := readLayout(ctx, t.config, t.db, t.layout.Load().dialect); {
-		case err != nil:
-			failures = errors.Join(failures, err)
-		case !l.isUsable:
-			failures = errors.Join(failures, l.findings.refusal())
-		default:
-			t.use(l)
-		}
+		failures = errors.Join(failures, t.refresh(ctx))
 	}
 	return failures
+}
+
+// refresh follows a migration. It also takes a layout that would be refused at the start, because the open holds must end.
+func (t *table) refresh(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	l, err := readLayout(ctx, t.config, t.db, t.layout.Load().dialect)
+	if err != nil {
+		return err
+	}
+	if !l.isUsable {
+		return l.findings.refusal()
+	}
+	t.use(l)
+	return nil
 }
 
 // refreshInterval is short while the file expects a rename, because calls fail from the rename until the next refresh.
