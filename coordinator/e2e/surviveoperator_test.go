@@ -81,7 +81,10 @@ func TestADrainedRegionThatHasStoodInKeepsItsOwnSlots(t *testing.T) {
 	s.awaitSoleOwner("east", l)
 	s.region(0, "east is current, and serves its slots", "return", "east")
 	s.revive("west")
-	s.region(0, "west is current, and serves its slots", "return", "west")
+	out := runCLI(t, 0, "west is current, and serves its slots", "region", "return", "west", "--context", s.file)
+	if !strings.Contains(out, "slots left to hand back") {
+		t.Errorf("the command does not follow the steps of the rejoin, so it would take a long one for a hang:\n%s", out)
+	}
 	s.requireSlots("east", slot.Count/2)
 	s.finish(l)
 }

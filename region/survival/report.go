@@ -48,6 +48,9 @@ type Report struct {
 	Stranded []string `json:"stranded,omitempty"`
 	// Problem says why its last action has failed.
 	Problem string `json:"problem,omitempty"`
+	// Progress is the latest step of its running action, and ProgressOf is the region that the action is about.
+	Progress   string `json:"progress,omitempty"`
+	ProgressOf string `json:"progress_of,omitempty"`
 
 	// These are set only while the roster is Entering, and hold for the owners with that EpochSum.
 	// Adopted lists the slots that it holds at their epochs, with their accounts. Protected lists those of them that are strict,

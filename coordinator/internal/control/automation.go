@@ -145,7 +145,7 @@ func (s Automation) requireNewCoordinators(ctx context.Context) error {
 
 // AwaitDrained returns when the other regions serve all of a region's slots with their accounts. wait limits a period without progress.
 func (s Automation) AwaitDrained(ctx context.Context, region string, wait time.Duration, progress func(string)) error {
-	return s.awaitPlacement(ctx, wait, progress, func(orders *arbiter.Orders, owners *slot.Map) string { return pendingDrain(region, orders, owners) })
+	return s.awaitPlacement(ctx, region, wait, progress, pendingDrain)
 }
 
 // pendingDrain says what a region's drain still lacks, or returns "".
@@ -161,7 +161,7 @@ func pendingDrain(region string, orders *arbiter.Orders, owners *slot.Map) strin
 
 // AwaitReturned returns when a region is current, and serves its slots with their accounts.
 func (s Automation) AwaitReturned(ctx context.Context, region string, wait time.Duration, progress func(string)) error {
-	return s.awaitPlacement(ctx, wait, progress, func(orders *arbiter.Orders, owners *slot.Map) string { return pendingReturn(region, orders, owners) })
+	return s.awaitPlacement(ctx, region, wait, progress, pendingReturn)
 }
 
 // pendingReturn says what a region's return still lacks, or returns "".
@@ -176,7 +176,7 @@ func pendingReturn(region string, orders *arbiter.Orders, owners *slot.Map) stri
 }
 
 // awaitPlacement waits until pending returns "", and every moved account has arrived.
-func (s Automation) awaitPlacement(ctx context.Context, wait time.Duration, progress func(string), pending func(*arbiter.Orders, *slot.Map) string) error {
+func (s Automation) awaitPlacement(ctx context.Context, region string, wait time.Duration, progress func(string), pending func(string, *arbiter.Orders, *slot.Map) string) error {
 	return s.await(ctx, wait, progress, func(ctx context.Context) (string, error) {
 		orders, err := s.Arbiter.Orders(ctx)
 		if err != nil {
@@ -186,8 +186,9 @@ func (s Automation) awaitPlacement(ctx context.Context, wait time.Duration, prog
 		if err != nil {
 			return "", err
 		}
-		if state := pending(&orders, owners); state != "" {
-			return state, nil
+		if state := pending(region, &orders, owners); state != "" {
+			reports, err := s.Arbiter.Reports(ctx, nil)
+			return state + automaticStep(region, reports), err
 		}
 		if run, err := s.current(ctx); err != nil || run != nil {
 			return "the slots are still moving", err
@@ -202,6 +203,22 @@ func (s Automation) awaitPlacement(ctx context.Context, wait time.Duration, prog
 		}
 		return "", nil
 	})
+}
+
+// automaticStep describes what the coordinators are doing for a region, or else what stops them. It returns "" if they report neither.
+// A rejoin can take many minutes, and only its steps show that it is advancing.
+func automaticStep(region string, reports []survival.Report) string {
+	problem := ""
+	for _, r := range slices.Backward(reports) { // The newest is last. A coordinator that was killed leaves its report behind.
+		switch {
+		case r.Stopping:
+		case r.ProgressOf == region:
+			return ": " + r.Progress
+		case r.Problem != "":
+			problem = cmp.Or(problem, ": "+r.Problem)
+		}
+	}
+	return problem
 }
 
 // noteAbort keeps the coordinators from starting an aborted move again at once.

@@ -37,3 +37,26 @@ func TestACommandWaitsForExactlyWhatItReports(t *testing.T) {
 		}
 	}
 }
+
+func TestAWaitingCommandShowsTheAutomaticStepOfItsRegion(t *testing.T) {
+	rejoining := survival.Report{ProgressOf: "west", Progress: "west has 7 slots left to hand back"}
+	failing := survival.Report{Problem: "recover west: the wallet does not answer"}
+	stopped := rejoining
+	stopped.Stopping = true
+	for name, c := range map[string]struct {
+		region  string
+		reports []survival.Report
+		want    string
+	}{
+		"a step":                       {"west", []survival.Report{{}, rejoining}, ": " + rejoining.Progress},
+		"a step after a failure":       {"west", []survival.Report{failing, rejoining}, ": " + rejoining.Progress},
+		"a killed coordinator's step":  {"west", []survival.Report{{ProgressOf: "west", Progress: "old"}, rejoining}, ": " + rejoining.Progress},
+		"only a failure":               {"west", []survival.Report{failing, {}}, ": " + failing.Problem},
+		"another region's step":        {"east", []survival.Report{rejoining}, ""},
+		"a stopped coordinator's step": {"west", []survival.Report{stopped}, ""},
+	} {
+		if got := automaticStep(c.region, c.reports); got != c.want {
+			t.Errorf("%s: got %q, want %q", name, got, c.want)
+		}
+	}
+}

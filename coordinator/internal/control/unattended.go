@@ -31,6 +31,8 @@ type Unattended struct {
 	// without returns the recovery that does not ask some regions. rejoining may be "".
 	without func(regions []string, rejoining string) Recovery
 	hooks   Hooks
+	// Tell, unless nil, receives each line of an action's progress.
+	Tell func(line string)
 }
 
 // Hooks are the parts of automatic steps that only the coordinator itself can do.
@@ -51,10 +53,16 @@ func (s *Service) Unattended(member string, hooks Hooks, log *slog.Logger) Unatt
 		view.passesBlocked, view.pollEvery = true, rejoinPoll
 		return view.Recovery()
 	}
-	return Unattended{s.Recovery(), s.Region, Actor{Name: "coordinator " + member, Role: auth.RoleAdmin, isWatcher: true}, log, without, hooks}
+	actor := Actor{Name: "coordinator " + member, Role: auth.RoleAdmin, isWatcher: true}
+	return Unattended{s: s.Recovery(), self: s.Region, actor: actor, log: log, without: without, hooks: hooks}
 }
 
-func (u Unattended) progress(line string) { u.log.Info("progress of an automatic step", "text", line) }
+func (u Unattended) progress(line string) {
+	u.log.Info("progress of an automatic step", "text", line)
+	if u.Tell != nil {
+		u.Tell(line)
+	}
+}
 
 // RunningMove describes the operation in progress to a watcher.
 type RunningMove struct {

@@ -36,6 +36,8 @@ const (
 	refreshBeats = 600
 	// forgetAfter is when the report of a coordinator that has ended is deleted.
 	forgetAfter = 2 * survival.RestartingFor
+	// reportedTextMax limits each text of a report.
+	reportedTextMax = 500
 )
 
 // Watcher is idle unless its coordinator has the flag, or the deployment has not left the mode.
@@ -110,6 +112,13 @@ type job struct {
 	cancel       context.CancelFunc
 	ended        <-chan struct{}
 	hasSucceeded atomic.Bool
+	// progress is its latest step, or nil.
+	progress atomic.Pointer[string]
+}
+
+func (j *job) setProgress(line string) {
+	line = text.Shorten(access.MaskURLs(line), reportedTextMax)
+	j.progress.Store(&line)
 }
 
 func (j *job) hasEnded() bool {
@@ -254,10 +263,23 @@ func (w *Watcher) nextReport() *survival.Report {
 	w.beat++
 	report.Region, report.Member, report.Wants = w.Place.Self(), w.Member, w.Wants
 	report.Beat, report.Problem = w.beat, w.problem
+	report.ProgressOf, report.Progress = w.progress()
 	report.Parts, report.Usage = w.Observe()
 	report.Peak, report.Leaving, report.FollowsIntentions = w.detector.Peak(), w.IsLeaving(), true
 	report.Checkpoints = true
 	return &report
+}
+
+// progress returns the running action's region and latest step. An action that keeps failing only repeats its steps, so it has none.
+func (w *Watcher) progress() (region, step string) {
+	keepsFailing := w.failures.Load() > 1
+	if w.running == nil || keepsFailing {
+		return "", ""
+	}
+	if latest := w.running.progress.Load(); latest != nil {
+		return w.running.action.Region, *latest
+	}
+	return "", ""
 }
 
 func (w *Watcher) reportStop(ctx context.Context) {
@@ -353,7 +375,7 @@ func (w *Watcher) start(ctx context.Context, background *sync.WaitGroup, view su
 	j := &job{action: action, leftMillis: view.Roster.Regions[action.Region].LeftMillis, cancel: cancel, ended: ctx.Done()}
 	w.running = j
 	background.Go(func() {
-		j.hasSucceeded.Store(w.perform(ctx, action, view, roster))
+		j.hasSucceeded.Store(w.perform(ctx, j, view, roster))
 		cancel()
 		if j.hasSucceeded.Load() && action.Then != nil { // One action usually leads to another.
 			w.startRound()
@@ -377,10 +399,12 @@ func (w *Watcher) watchSilence(view survival.View) {
 	}
 }
 
-func (w *Watcher) perform(ctx context.Context, action survival.Action, view survival.View, roster arbiter.In) (hasSucceeded bool) {
+func (w *Watcher) perform(ctx context.Context, j *job, view survival.View, roster arbiter.In) (hasSucceeded bool) {
+	action, task := j.action, w.Task()
+	task.Tell = j.setProgress
 	log := w.Log.With("step", action.Kind, "of", action.Region, "why", action.Why)
 	log.Info("an automatic step has started")
-	switch err := w.Task().Perform(ctx, action, view.Owners, roster); {
+	switch err := task.Perform(ctx, action, view.Owners, roster); {
 	case err == nil:
 		log.Info("an automatic step is complete")
 		w.setProblem("")
@@ -392,7 +416,7 @@ func (w *Watcher) perform(ctx context.Context, action survival.Action, view surv
 		log.Info("an automatic step was interrupted", "err", err)
 	default:
 		log.Error("an automatic step has failed; retrying", "err", err)
-		w.setProblem(strings.TrimSpace(string(action.Kind)+" "+action.Region) + ": " + text.Shorten(access.MaskURLs(err.Error()), 500))
+		w.setProblem(strings.TrimSpace(string(action.Kind)+" "+action.Region) + ": " + text.Shorten(access.MaskURLs(err.Error()), reportedTextMax))
 		if action.Kind != survival.Record && action.Kind != survival.TakeOver && action.Kind != survival.Promote {
 			delay.Wait(ctx, retryPause<<min(w.failures.Add(1)-1, 4))
 		}
