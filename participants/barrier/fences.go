@@ -18,7 +18,11 @@ func (b *Barrier) unknownHomes(ctx context.Context, homes []Home) ([]Home, error
 	if _, err := exclusive(slotsOf(homes)); err != nil {
 		return nil, err
 	}
-	rows, err := b.State(ctx)
+	if len(homes) == 0 {
+		return nil, nil
+	}
+	slots := slotsOf(homes)
+	rows, err := b.homesBetween(ctx, slices.Min(slots), slices.Max(slots))
 	if err != nil {
 		return nil, err
 	}

@@ -149,7 +149,14 @@ func slotsOf(homes []Home) []int {
 
 // State reads all fence rows.
 func (b *Barrier) State(ctx context.Context) ([]Home, error) {
-	return sqlrows.Collect(ctx, b.db, "SELECT slot, epoch, copied FROM "+b.dialect.fence()+" ORDER BY slot", nil, func(rows *sql.Rows, h *Home) error {
+	return b.homesBetween(ctx, 0, SlotCount-1)
+}
+
+// homesBetween returns the rows of State from the slot first to the slot last.
+func (b *Barrier) homesBetween(ctx context.Context, first, last int) ([]Home, error) {
+	d := b.dialect
+	query := "SELECT slot, epoch, copied FROM " + d.fence() + " WHERE slot BETWEEN " + d.arg(1) + " AND " + d.arg(2) + " ORDER BY slot"
+	return sqlrows.Collect(ctx, b.db, query, []any{first, last}, func(rows *sql.Rows, h *Home) error {
 		var copied bool
 		if err := rows.Scan(&h.Slot, &h.Epoch, &copied); err != nil {
 			return err
