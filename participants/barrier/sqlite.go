@@ -11,7 +11,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
 	"github.com/lockstep-tx/lockstep/participants/internal/sqlformat"
-	"github.com/lockstep-tx/lockstep/participants/internal/stmtcache"
+	"github.com/lockstep-tx/lockstep/region/stmtcache"
 )
 
 // sqliteDialect needs no lock of its own: the transaction begins immediate (see OpenSQLite), or else fails as busy at its

@@ -139,12 +139,7 @@ func (j *database) chain(ctx context.Context, origin, n int, after, last uint64)
 
 func (j *database) chainIn(ctx context.Context, q querierRows, origin, n int, after, last uint64) (out []record.Event, trimmed []bool, err error) {
 	at := []any{n, int64(after), int64(last), origin}
-	var rows *sql.Rows
-	if j.readChain != nil && q == j.read {
-		rows, err = j.readChain.QueryContext(ctx, slices.Repeat(at, 3)...)
-	} else {
-		rows, err = q.QueryContext(ctx, j.d.bind(selectChain), slices.Repeat(at, 3)...)
-	}
+	rows, err := q.QueryContext(ctx, j.d.bind(selectChain), slices.Repeat(at, 3)...)
 	if err != nil {
 		return nil, nil, err
 	}

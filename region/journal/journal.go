@@ -47,7 +47,6 @@ type database struct {
 	// queue in order instead of polling the file's lock.
 	write, read *sql.DB
 	insert      *sql.Stmt // SQLite's
-	readChain   *sql.Stmt // selectChain on SQLite, whose driver does not cache statements
 	// idle ends what goes on in the background, and waits for it.
 	idle func()
 	// sortUntil is the time (unix ms) until which Append goes through its rows by gid.
@@ -124,9 +123,6 @@ func (j *database) Close() error {
 	var errs []error
 	if j.insert != nil {
 		errs = append(errs, j.insert.Close())
-	}
-	if j.readChain != nil {
-		errs = append(errs, j.readChain.Close())
 	}
 	if j.read != nil && j.read != j.write {
 		errs = append(errs, j.read.Close())

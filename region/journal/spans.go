@@ -31,8 +31,8 @@ type spanEvents struct {
 }
 
 func (j *database) readSpans(ctx context.Context, spans []Span) ([]spanEvents, error) {
-	atOnce := 128 // SQLite allows 500 terms in a compound SELECT, and a span needs three.
-	if j.d.numbered {
+	atOnce := 128 // MySQL's statement grows with each span.
+	if j.d.numbered || j.d == sqliteDialect {
 		atOnce = slot.Count
 	}
 	found := make([]spanEvents, len(spans))
@@ -72,6 +72,15 @@ func (j *database) selectSpans(spans []Span) (string, []any) {
 			query = strings.Replace(query, "?", fmt.Sprint(value), 1)
 		}
 		return query
+	}
+	if j.d == sqliteDialect { // The statement is always the same, so it is compiled once.
+		rows := make([]string, len(spans))
+		for i, s := range spans {
+			rows[i] = fmt.Sprintf("[%d,%d,%d,%d]", s.Slot, int64(s.After), int64(s.Last), s.Origin)
+		}
+		const wanted = "WITH w (i, n, low, high, source) AS MATERIALIZED (SELECT key, value ->> 0, value ->> 1, value ->> 2, value ->> 3 FROM json_each(?)) "
+		joined := strings.NewReplacer("SELECT ", "SELECT w.i, ", "FROM ", "FROM w CROSS JOIN ").Replace(filled("w.n", "w.low", "w.high", "w.source"))
+		return wanted + joined + "ORDER BY seq", []any{"[" + strings.Join(rows, ",") + "]"}
 	}
 	if !j.d.numbered {
 		parts := make([]string, len(spans))

@@ -15,6 +15,7 @@ import (
 	sqlite3 "modernc.org/sqlite/lib"
 
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
+	"github.com/lockstep-tx/lockstep/region/stmtcache"
 )
 
 var sqliteDialect = &dialect{
@@ -91,13 +92,14 @@ func (j *database) openSQLite(ctx context.Context, a *address) error {
 	pool := func(connections int, options ...string) (*sql.DB, error) {
 		q := url.Values{"_txlock": {"immediate"}, "_pragma": append(options, "busy_timeout(5000)")}
 		dsn := url.URL{Scheme: "file", Opaque: (&url.URL{Path: a.file}).EscapedPath(), RawQuery: q.Encode()}
-		db, err := sql.Open("sqlite", dsn.String())
+		plain, err := sql.Open("sqlite", dsn.String())
 		if err != nil {
 			return nil, err
 		}
+		db := sql.OpenDB(stmtcache.Connector{SQLite: plain.Driver(), DSN: dsn.String()})
 		db.SetMaxOpenConns(connections)
 		db.SetMaxIdleConns(connections)
-		return db, nil
+		return db, plain.Close() // It has no connection yet.
 	}
 	var err error
 	// What checkpoints does, a writer does at 32,768 pages (128 MB): when more comes in than that takes, as in a move of many rows.
@@ -118,10 +120,7 @@ func (j *database) openSQLite(ctx context.Context, a *address) error {
 }
 
 func (j *database) prepareSQLite(ctx context.Context) (err error) {
-	if j.insert, err = j.write.PrepareContext(ctx, sqliteInsert); err != nil {
-		return err
-	}
-	j.readChain, err = j.read.PrepareContext(ctx, selectChain)
+	j.insert, err = j.write.PrepareContext(ctx, sqliteInsert)
 	return err
 }
 

@@ -1,8 +1,8 @@
 package main
 
 import (
-	"github.com/lockstep-tx/lockstep/participants/internal/stmtcache"
 	"github.com/lockstep-tx/lockstep/region/sqlconn"
+	"github.com/lockstep-tx/lockstep/region/stmtcache"
 )
 
 func init() {

@@ -58,6 +58,29 @@ func Wrap(c driver.Conn) (driver.Conn, error) {
 	if !enabled.Load() {
 		return c, nil
 	}
+	return withCache(c)
+}
+
+// Connector opens connections that always have the cache, for a database whose connections no user's program sees.
+type Connector struct {
+	// SQLite is the driver of modernc.org/sqlite.
+	SQLite driver.Driver
+	DSN    string
+}
+
+// Connect implements driver.Connector.
+func (c Connector) Connect(context.Context) (driver.Conn, error) {
+	opened, err := c.SQLite.Open(c.DSN)
+	if err != nil {
+		return nil, err // Callers may assert its type.
+	}
+	return withCache(opened)
+}
+
+// Driver implements driver.Connector.
+func (c Connector) Driver() driver.Driver { return c.SQLite }
+
+func withCache(c driver.Conn) (driver.Conn, error) {
 	full, ok := c.(driverConn)
 	if !ok {
 		return nil, errors.Join(fmt.Errorf("cannot cache the statements of %T", c), c.Close())
