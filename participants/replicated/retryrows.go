@@ -24,15 +24,23 @@ func (a *Accounts[S]) RetryRows(ctx context.Context) error {
 	}
 	for range maxPasses {
 		var counts retryCounts
-		if err := a.store.retryAll(ctx, &counts); err != nil || counts.written == 0 || counts.waiting == 0 {
+		err := a.store.retryAll(ctx, waitingPerPage, &counts)
+		mayWaitAcrossPages := a.store.initial != "" && counts.written == 0 && counts.waiting > waitingPerPage
+		if err == nil && mayWaitAcrossPages {
+			err = a.store.retryAll(ctx, largestExchange, &counts)
+		}
+		if err != nil || counts.written == 0 || counts.waiting == 0 {
 			return err
 		}
 	}
 	return nil
 }
 
-func (s *store) retryAll(ctx context.Context, counts *retryCounts) (failure error) {
-	query := s.dialect.Q(fmt.Sprint("SELECT account FROM lockstep_waiting WHERE participant = ? AND account > ? ORDER BY account LIMIT ", waitingPerPage))
+// largestExchange is how many waiting rows can exchange their unique values in a circle.
+const largestExchange = 10_000
+
+func (s *store) retryAll(ctx context.Context, perPage int, counts *retryCounts) (failure error) {
+	query := s.dialect.Q(fmt.Sprint("SELECT account FROM lockstep_waiting WHERE participant = ? AND account > ? ORDER BY account LIMIT ", perPage))
 	for after := ""; ; {
 		ids, err := selectIDs(ctx, barrier.Reading(s.barrier.DB()), query, s.name, after)
 		if err != nil {

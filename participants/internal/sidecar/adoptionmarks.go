@@ -89,16 +89,37 @@ func (a *rowAdoption) finish(ctx context.Context, isThorough bool) error {
 			}
 		}
 	}
-	if len(unmarked) > 0 {
-		tx, err := untilUncontended(ctx, func() (client.State, error) {
-			return s.executeRows(ctx, adoptBranch, adoptionPayload{Marks: unmarked})
-		})
-		if err := cmp.Or(err, outcomeOf(tx)); err != nil {
-			return err
-		}
+	if err := a.commitMarks(ctx, unmarked); err != nil {
+		return err
 	}
 	a.isComplete.Store(true)
 	return nil
+}
+
+// removeOtherMarks removes the marks of other constraints than the file's. It must precede any change to a row's links.
+// Otherwise an earlier file would serve again after a failed adoption, with some of its unique values unclaimed.
+func (a *rowAdoption) removeOtherMarks(ctx context.Context) error {
+	marks, err := a.sidecar.readAllAtHome(ctx, []string{schemaAccount})
+	if err != nil {
+		return err
+	}
+	var removals map[string]string
+	for table := range a.sidecar.config.unmarked(marks[schemaAccount]) {
+		if shape, _ := marks[schemaAccount].Texts[markKey(table)].Text(); shape != "" {
+			put(&removals, table, "")
+		}
+	}
+	return a.commitMarks(ctx, removals)
+}
+
+func (a *rowAdoption) commitMarks(ctx context.Context, shapes map[string]string) error {
+	if len(shapes) == 0 {
+		return nil
+	}
+	tx, err := untilUncontended(ctx, func() (client.State, error) {
+		return a.sidecar.executeRows(ctx, adoptBranch, adoptionPayload{Marks: shapes})
+	})
+	return cmp.Or(err, outcomeOf(tx))
 }
 
 func (a *rowAdoption) planMarks(ctx context.Context, edits *rowEdits, shapes map[string]string) error {
@@ -107,7 +128,7 @@ func (a *rowAdoption) planMarks(ctx context.Context, edits *rowEdits, shapes map
 		return outage{err}
 	}
 	for table, shape := range shapes {
-		if l := edits.layouts[table]; l == nil || l.shape() != shape {
+		if l := edits.layouts[table]; l == nil || shape != "" && l.shape() != shape {
 			return outage{fmt.Errorf("table %.80q has other constraints in this sidecar's file; deploy the same file everywhere", table)}
 		}
 		from, _ := marks[schemaAccount].Texts[markKey(table)].Text()

@@ -1,17 +1,12 @@
 package sidecar
 
 import (
-	"cmp"
 	"context"
-	"crypto/rand"
 	"database/sql"
 	"errors"
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
-	"time"
-	"uuid"
 
 	"github.com/lockstep-tx/lockstep/participants/internal/catalog"
 	"github.com/lockstep-tx/lockstep/participants/replicated"
@@ -116,53 +111,39 @@ func (l *layout) vacate(ctx context.Context, tx *sql.Tx, c change) (*state, erro
 		if !l.isUnique(f) || f.matches(row, c.State) || l.isReference(f) && f.sql.NotNull {
 			continue
 		}
-		var placeholder state
-		placeholder.setText(f.key, replicated.NewValue(f.placeholderValue(f.text(row))))
-		if err := l.set(ctx, tx, c.ID, placeholder, []*field{f}); err == nil {
-			row.copyColumn(f.column, placeholder)
-		} else if !errors.Is(err, errRejected) {
+		written, err := l.setAny(ctx, tx, c.ID, f, f.placeholders(f.text(row))...)
+		if err != nil {
 			return nil, err
+		}
+		if written != nil {
+			row.copyColumn(f.column, *written)
 		}
 	}
 	return &row, nil
 }
 
-// placeholderValue returns a value that no other row is likely to have. A text keeps its end, which a CHECK may need.
-func (f *field) placeholderValue(current string) string {
-	const daysBefore1980 = 3650
-	random := newIntegerID()
-	moment := time.Unix(1+random%(daysBefore1980*24*60*60), 0).UTC()
-	var text string
-	switch {
-	case !f.sql.NotNull && f.argument("") == nil:
-		return ""
-	case f.Type == uuidType:
-		text = uuid.New().String()
-	case f.Type == timestampType:
-		text = moment.Format(time.RFC3339)
-	case f.Type == dateType:
-		text = moment.Format(time.DateOnly)
-	case f.sql.Class == catalog.Integer:
-		text = fmt.Sprint(f.sql.Most - random%(f.sql.Most/2))
-	default:
-		const randomLength = 8
-		runes := []rune(f.plain(current))
-		if f.sql.Size > 0 && len(runes)+randomLength > f.sql.Size {
-			runes = runes[min(randomLength, len(runes)):]
+// setAny gives a row's column the first of some values that the database admits. It returns that as a state, or nil if there is none.
+func (l *layout) setAny(ctx context.Context, tx *sql.Tx, id string, f *field, values ...string) (*state, error) {
+	for _, value := range values {
+		if f.fitError(value) != nil {
+			continue
 		}
-		text = strings.ToLower(rand.Text()[:min(randomLength, cmp.Or(f.sql.Size, randomLength))]) + string(runes)
+		var written state
+		written.setText(f.key, replicated.NewValue(value))
+		if err := l.set(ctx, tx, id, written, []*field{f}); !errors.Is(err, errRejected) {
+			return &written, err
+		}
 	}
-	if value, isValid := f.canonical(text); isValid && f.fitError(value) == nil {
-		return value
-	}
-	return current
+	return nil, nil
 }
 
 // warnOfExchanges names the unique columns that have no placeholder.
 func (l *layout) warnOfExchanges() {
 	for _, f := range l.fields {
 		hasForeignKey := slices.ContainsFunc(l.sql.ForeignKeys, func(key *catalog.ForeignKey) bool { return slices.Contains(key.Columns, f.sql.Name) })
-		isRestricted := hasForeignKey || f.sql.Labels != nil || f.Type == booleanType || f.Type == numberType && f.sql.Class != catalog.Integer
+		isFraction := f.Type == numberType && f.sql.Class != catalog.Integer
+		hasRange := f.Type != textType && len(f.checks) > 0
+		isRestricted := hasForeignKey || f.sql.Labels != nil || f.Type == booleanType || isFraction || hasRange
 		if f.Replaceable && f.sql.NotNull && isRestricted && l.isUnique(f) {
 			l.findings.add(Obstacle, "two rows that exchange their values of %q could wait for ever in another region; let the column be NULL, or remove replaceable", f.name)
 		}

@@ -41,7 +41,11 @@ type rowAdoption struct {
 type adoptionPayload struct {
 	Table string   `json:"table,omitempty"`
 	IDs   []string `json:"ids,omitempty"`
+	// Digest is digestOfRows of those rows in the region that adopts them. A coordinator may ask another region for the plan,
+	// and that region's table may have an outdated copy with other amounts.
+	Digest string `json:"digest,omitempty"`
 	// Marks has the shapes of the tables that are completely adopted.
+	// An empty shape removes a mark.
 	Marks map[string]string `json:"marks,omitempty"`
 }
 
@@ -49,6 +53,22 @@ type adoptionPayload struct {
 type unadoptedRow struct {
 	id             string
 	values, record state
+}
+
+// digestOfRows covers the ids of some rows, and the values that their adoption takes from the table.
+func digestOfRows(rows []unadoptedRow) (string, error) {
+	byID := map[string]*plan{}
+	for _, row := range rows {
+		byID[row.id] = nil
+		if !row.record.exists() {
+			byID[row.id] = new(insertionOf(row.values))
+		}
+	}
+	encoded, err := json.Marshal(byID)
+	if err != nil {
+		return "", fmt.Errorf("encode the rows to adopt: %w", err)
+	}
+	return digest(string(encoded)), nil
 }
 
 // pending returns those of some rows that have no account, or whose links differ from the file's constraints.
@@ -140,19 +160,24 @@ func (a *rowAdoption) plan(ctx context.Context, edits *rowEdits, encoded []byte)
 	if err != nil {
 		return outage{err}
 	}
+	found, err := digestOfRows(rows)
+	if err != nil {
+		return err
+	}
+	if len(rows) == 0 || found != request.Digest {
+		edits.refusal = "the rows have changed, or the plan was made in a region that has other rows; repeat the request"
+		return nil
+	}
 	for _, row := range rows {
 		if err := edits.adopt(l, row); err != nil {
 			return invalid("row %q of %s: %w", row.id, l.Table, err)
 		}
 	}
-	if len(rows) == 0 {
-		edits.refusal = "the region that has made the plan has no such rows to adopt"
-	}
 	edits.refusal, err = a.missingParent(ctx, edits)
 	return err
 }
 
-// missingParent returns the plan's refusal. A parent may be adopted later, but it must be in this region's table.
+// missingParent returns the plan's refusal, or "". A parent may be adopted later, but it must be in this region's table.
 func (a *rowAdoption) missingParent(ctx context.Context, edits *rowEdits) (string, error) {
 	wanted := map[string][]string{}
 	for _, r := range edits.all {
@@ -175,7 +200,7 @@ func (a *rowAdoption) missingParent(ctx context.Context, edits *rowEdits) (strin
 			}
 		}
 	}
-	return edits.refusal, nil
+	return "", nil
 }
 
 // adoptionRun is one POST /adoption.
@@ -193,6 +218,9 @@ func (a *rowAdoption) serve(r *http.Request) (any, error) {
 	ctx, run := r.Context(), adoptionRun{rowAdoption: a, report: adoptionReport{LeftBehind: []string{}}}
 	if err := a.sidecar.refresh(ctx); err != nil {
 		return nil, err
+	}
+	if err := a.removeOtherMarks(ctx); err != nil {
+		return nil, problem(http.StatusServiceUnavailable, "the adoption cannot begin: %v", err)
 	}
 	for _, t := range a.tables.all {
 		l := t.layout.Load()
@@ -240,8 +268,8 @@ func (r *adoptionRun) adoptTable(ctx context.Context, t *table) error {
 	}
 }
 
-// batches groups the ids of rows so that each group fits a transaction.
-func (r *adoptionRun) batches(l *layout, rows []unadoptedRow) (all [][]string) {
+// batches groups rows so that each group fits a transaction.
+func (r *adoptionRun) batches(l *layout, rows []unadoptedRow) (all [][]unadoptedRow) {
 	size := maxAdoptionBytes
 	for _, row := range rows {
 		edits := new(rowEdits)
@@ -258,14 +286,22 @@ func (r *adoptionRun) batches(l *layout, rows []unadoptedRow) (all [][]string) {
 		if size += own; size > maxAdoptionBytes {
 			all, size = append(all, nil), own
 		}
-		all[len(all)-1] = append(all[len(all)-1], row.id)
+		all[len(all)-1] = append(all[len(all)-1], row)
 	}
 	return all
 }
 
 // commit halves a batch that is refused, until the refusal names one row.
-func (r *adoptionRun) commit(ctx context.Context, l *layout, ids []string) error {
-	tx, err := r.sidecar.executeRows(ctx, adoptBranch, adoptionPayload{Table: l.Table, IDs: ids})
+func (r *adoptionRun) commit(ctx context.Context, l *layout, rows []unadoptedRow) error {
+	ids := make([]string, len(rows))
+	for i, row := range rows {
+		ids[i] = row.id
+	}
+	read, err := digestOfRows(rows)
+	if err != nil {
+		return err
+	}
+	tx, err := r.sidecar.executeRows(ctx, adoptBranch, adoptionPayload{Table: l.Table, IDs: ids, Digest: read})
 	if errors.Is(err, barrier.ErrInvalid) {
 		r.fail(len(ids), true, fmt.Sprintf("%d rows of %s from %.80q: %v", len(ids), l.Table, ids[0], err))
 		return nil
@@ -281,7 +317,7 @@ func (r *adoptionRun) commit(ctx context.Context, l *layout, ids []string) error
 		defer r.mu.Unlock()
 		r.report.Adopted += len(ids)
 	case mustChange && len(ids) > 1 && !r.hasEnoughFailures():
-		return errors.Join(r.commit(ctx, l, ids[:len(ids)/2]), r.commit(ctx, l, ids[len(ids)/2:]))
+		return errors.Join(r.commit(ctx, l, rows[:len(rows)/2]), r.commit(ctx, l, rows[len(rows)/2:]))
 	default:
 		r.fail(len(ids), mustChange, fmt.Sprintf("%d rows of %s from %.80q: %s", len(ids), l.Table, ids[0], tx.GetReason()))
 	}

@@ -45,10 +45,14 @@ func (s *tableSet) deleteRows(ctx context.Context, tx *sql.Tx, t *table, changes
 func (l *layout) blank(ctx context.Context, tx *sql.Tx, c change) error {
 	for _, f := range l.fields {
 		wouldDangle := l.isReference(f) && f.argument("") != nil // SQLite may check that only at the commit.
-		if f.isCounter() || f.matches(*c.Before, state{}) || f.fitError("") != nil || wouldDangle {
+		if f.isCounter() || f.matches(*c.Before, state{}) || wouldDangle {
 			continue
 		}
-		if err := l.set(ctx, tx, c.ID, state{}, []*field{f}); err != nil && !errors.Is(err, errRejected) {
+		values := []string{""}
+		if l.isUnique(f) && !l.isReference(f) { // The row that has taken its value may be the one that it waits for.
+			values = append(values, f.placeholders(f.text(*c.Before))...)
+		}
+		if _, err := l.setAny(ctx, tx, c.ID, f, values...); err != nil {
 			return err
 		}
 	}

@@ -60,6 +60,7 @@ func TestANewConstraintWaitsForAnAdoption(t *testing.T) {
 	r.east().want("POST /adoption", "", 409, "another row has this value of customers.name")
 
 	r.restart(shopFile(t), r.east().database, r.west().database)
+	r.east().want("POST /adoption", "", 200, `"complete":true`)
 	r.commits("erase", `{"id":"twin","orders":[]}`)
 	r.restart(strings.Replace(shopFile(t), "unique: [", "unique: [name, ", 1), r.east().database, r.west().database)
 	r.east().want("POST /adoption", "", 200, `"complete":true`)
@@ -171,4 +172,39 @@ func TestAWrongFileWithTablesIsExplained(t *testing.T) {
 		_, err := parse([]byte(strings.Replace(shopFile(t), c[0], c[1], 1)))
 		contains(t, err, c[2])
 	}
+}
+
+func TestAnAdoptionTakesNoValuesFromAnotherRegion(t *testing.T) {
+	withBalance := func(balance string) database {
+		return databaseWith(t, testdb.SQLite, append(slices.Clone(shopSchema), "INSERT INTO wallets VALUES ('ann', "+balance+")")...)
+	}
+	r := startRows(t, shopFile(t), withBalance("100"), withBalance("7000"))
+	r.plansInWest = true // A coordinator asks west if east's sidecar does not answer in time.
+	r.east().want("POST /adoption", "", 409, "a region that has other rows")
+	r.plansInWest = false
+	r.east().want("POST /adoption", "", 200, `"complete":true`)
+	r.have("SELECT balance FROM wallets", "100")
+}
+
+func TestAnEarlierFileWaitsAfterAFailedAdoption(t *testing.T) {
+	const old = `
+name: own
+tables:
+  users: {id: id, columns: {email: {type: text}}, unique: [email]}
+branches:
+  add: {rows: [{table: users, id: payload.id, insert: {email: payload.email}}]}
+`
+	r := startEmpty(t, testdb.SQLite, old, "CREATE TABLE users (id text PRIMARY KEY, email text NOT NULL UNIQUE)")
+	for id, email := range []string{"Ann@x", "bob@x", "BOB@x"} {
+		r.commits("add", fmt.Sprintf(`{"id":"u%d","email":%q}`, id, email))
+	}
+	r.restart(strings.Replace(old, "[email]", "[{columns: email, ignore_case: true}]", 1), r.east().database, r.west().database)
+	r.east().want("POST /adoption", "", 409, "another row has this value")
+	r.restart(old, r.east().database, r.west().database)
+	const second = `{"id":"d","email":"Ann@x"}`
+	if _, err := r.planRows("add", second); err == nil || !strings.Contains(err.Error(), "not adopted yet") {
+		t.Fatalf("a plan before the rows have their earlier links again: %v", err)
+	}
+	r.east().want("POST /adoption", "", 200, `"complete":true`)
+	r.planned("add", second).isRefused("value_taken")
 }

@@ -56,6 +56,7 @@ func databaseWith(t *testing.T, create testdb.Create, statements ...string) data
 
 // rowRegions stands in for the coordinators of a file with tables. East is the home of every account.
 type rowRegions struct {
+	plansInWest bool
 	*regions
 	mu sync.Mutex
 	// While isLagging, the parts that west lacks are kept in backlog.
@@ -106,7 +107,11 @@ type parted struct {
 }
 
 func (r *rowRegions) planRows(name, payload string) (parted, error) {
-	made, err := r.east().rows.plan(r.t.Context(), branch.PlanRequest{Name: name, Payload: []byte(payload), AcceptsParts: true})
+	planner := r.east()
+	if r.plansInWest {
+		planner = r.west()
+	}
+	made, err := planner.rows.plan(r.t.Context(), branch.PlanRequest{Name: name, Payload: []byte(payload), AcceptsParts: true})
 	if err != nil {
 		return parted{}, err
 	}

@@ -119,3 +119,95 @@ branches:
 	r.commits("leave", `{"ids":[1,2]}`)
 	r.have("SELECT count(*) FROM people", "0")
 }
+
+const cardsFile = `
+name: own
+tables:
+  cards: {id: id, columns: {place: {type: TYPE, replaceable: true}}, unique: [place]}
+branches:
+  add: {rows: [{table: cards, id: payload.id, insert: {place: payload.place}}]}
+  move: {rows: [{table: cards, id: payload.id, set: {place: payload.place}}]}
+`
+
+func TestACircleOfValuesIsExchangedInAReplica(t *testing.T) {
+	for name, c := range map[string]struct {
+		rows                int
+		kind, column, place string
+	}{
+		"longer than a page": {101, "number", "bigint", "%d"},
+		"with a prefix":      {2, "text", "text CHECK (place LIKE 'SKU-%')", `"SKU-%06d"`},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := startEmpty(t, testdb.SQLite, strings.Replace(cardsFile, "TYPE", c.kind, 1), "CREATE TABLE cards (id bigint PRIMARY KEY, place "+c.column+" NOT NULL UNIQUE)")
+			do := func(name string, id, place int) {
+				r.commits(name, fmt.Sprintf(`{"id":%d,"place":`+c.place+`}`, id, place))
+			}
+			for id := 1; id <= c.rows; id++ {
+				do("add", id, id)
+			}
+			r.isLagging = true
+			for id := 1; id <= c.rows; id++ {
+				do("move", id, id-1)
+			}
+			do("move", 1, c.rows)
+			slices.Reverse(r.backlog)
+			r.arrive(r.backlog...)
+			r.have("SELECT count(*) FROM lockstep_waiting", "0")
+			r.areEqual("cards")
+		})
+	}
+}
+
+func TestTheCheckNamesARangeThatAdmitsNoPlaceholder(t *testing.T) {
+	onEachDatabase(t, func(t *testing.T, create testdb.Create) {
+		d := databaseWith(t, create, "CREATE TABLE cards (id bigint PRIMARY KEY, place bigint NOT NULL UNIQUE CHECK (place BETWEEN 0 AND 1000))")
+		if found := findingsFor(d, strings.Replace(cardsFile, "TYPE", "number", 1), Obstacle); !strings.Contains(found, "could wait for ever") {
+			t.Fatalf("the check has found %q", found)
+		}
+	})
+}
+
+func TestADeletedRowGivesUpAValueThatCannotBeEmpty(t *testing.T) {
+	const file = `
+name: own
+tables:
+  users: {id: id, columns: {email: {type: text, replaceable: true}}, unique: [{columns: email, ignore_case: true}]}
+  notes: {id: id, columns: {owner: {type: number, replaceable: true}}, references: {owner: users}}
+branches:
+  add: {rows: [{table: users, id: payload.id, insert: {email: payload.email}}]}
+  mail: {rows: [{table: users, id: payload.id, set: {email: payload.email}}]}
+  remove: {rows: [{table: users, id: payload.id, delete: true}]}
+  note: {rows: [{table: notes, id: "1", insert: {owner: payload.id}}]}
+  move: {rows: [{table: notes, id: "1", set: {owner: payload.id}}]}
+`
+	onEachDatabase(t, func(t *testing.T, create testdb.Create) {
+		r := startEmpty(t, create, file, "CREATE TABLE users (id bigint PRIMARY KEY, email varchar(80) NOT NULL UNIQUE CHECK (email LIKE '%@%'))",
+			"CREATE TABLE notes (id bigint PRIMARY KEY, owner bigint NOT NULL, FOREIGN KEY (owner) REFERENCES users (id))")
+		r.commits("add", `{"id":1,"email":"annabelle@x"}`)
+		r.commits("note", `{"id":1}`)
+		r.isLagging = true
+		r.commits("mail", `{"id":1,"email":"retired@x"}`)
+		r.commits("add", `{"id":2,"email":"annabelle@x"}`)
+		r.commits("move", `{"id":2}`)
+		lagging := r.backlog
+		r.backlog = nil
+		r.commits("remove", `{"id":1}`)
+		r.arrive(r.backlog...)
+		r.west().has("SELECT count(*) FROM users WHERE email LIKE '%anna%' OR email LIKE '%belle%'", "0")
+		slices.Reverse(lagging)
+		r.arrive(lagging...)
+		r.areEqual("users", "notes")
+	})
+}
+
+// A repeat after a failover can get a refused plan, whose account is not that of the first attempt's part.
+func TestARefusedPlanIsNotTakenForTheEarlierAttempt(t *testing.T) {
+	r := startShop(t, testdb.SQLite)
+	const order = `{"id":"o9","buyer":"ann","total":1,"items":[%s],"hold_for":"1h"}`
+	first := r.planned("checkout", fmt.Sprintf(order, `{"sku":"pen","qty":1}`)).tried()
+	repeat := r.planned("checkout", fmt.Sprintf(order, ""))
+	repeat.parts[0].gid = first.parts[0].gid
+	if w := repeat.parts[0].send(r.east(), "try"); w.Code == 200 {
+		t.Fatalf("the try of a refused plan has succeeded: %s", w.Body)
+	}
+}

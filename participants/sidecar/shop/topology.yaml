@@ -32,7 +32,7 @@ participant:
       after: sign-up
       branches: [{name: erase, payload: '{"id":"{id}","orders":[]}'}]
   invariants:
-    - name: money is conserved # Each deposit is 1,000.
+    - name: orders and captures conserve money # Only deposits add money, 1,000 at a time.
       sql: |
         SELECT total FROM (SELECT (SELECT coalesce(sum(balance), 0) FROM wallets) + (SELECT coalesce(sum(remaining), 0) FROM holds) AS total) money
         WHERE total % 1000 <> 0
