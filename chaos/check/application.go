@@ -64,10 +64,9 @@ func (v *view) applicationResults() (results []Result) {
 // invariants (I17) requires that every invariant ran and returned no row.
 func (v *view) invariants() Result {
 	r := Result{ID: InvariantsID, Title: "the application's invariants hold", Required: true}
-	var failures []string
 	for _, reading := range v.Application.Readings {
-		if reading.Error != "" {
-			failures = append(failures, reading.Failure())
+		if reading.Error != "" { // It has run before the load, so the data has broken it, as a doubled row breaks a scalar subquery.
+			r.bad("%s", reading.Failure())
 		} else {
 			r.Examined++
 		}
@@ -80,7 +79,6 @@ func (v *view) invariants() Result {
 		}
 	}
 	r.arm(r.Examined, len(v.Application.Readings), "queries run")
-	r.Arming = strings.Join(append([]string{r.Arming}, failures...), "; ")
 	r.explain()
 	return r
 }

@@ -47,7 +47,7 @@ func TestRequestsAndInvariantsAreJudgedFromStoredEvidence(t *testing.T) {
 		text    string
 	}{
 		"no row":            {func(e *Evidence) { e.Application.Readings = []Reading{{}} }, InvariantsID, Passed, ""},
-		"cannot run":        {func(e *Evidence) { e.Application.Readings = []Reading{{}, {Error: "no such table"}} }, InvariantsID, Inconclusive, "no such table"},
+		"cannot run":        {func(e *Evidence) { e.Application.Readings = []Reading{{}, {Error: "no such table"}} }, InvariantsID, Failed, "no such table"},
 		"rehearsed":         {row("g1", "7"), InvariantsID, Failed, `request capture, branch take or settle (g1 committed with {1} and {2}): invariant "sums" of cards returns a=7 in west`},
 		"rehearsed account": {row("g1", "bob"), InvariantsID, Failed, "request capture, branch settle (g1"},
 		"gid and branch":    {row("", "g1", "take"), InvariantsID, Failed, "request capture, branch take (g1"},

@@ -1,6 +1,7 @@
 package check
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"encoding/json"
@@ -29,6 +30,28 @@ func (s States) Used() States {
 	used := maps.Clone(s)
 	maps.DeleteFunc(used, func(_ string, a State) bool { return a.Postings == "0/0" && a.Fields["state"] == "{}" })
 	return used
+}
+
+// AddWrongRows takes a region's answer to GET /lockstep/check.
+func (s States) AddWrongRows(region string, answer []byte) error {
+	var checked struct {
+		Accounts map[string]struct {
+			Row, Want string
+			Waiting   bool
+		}
+	}
+	if err := json.Unmarshal(answer, &checked); err != nil {
+		return fmt.Errorf("decode the check of the rows: %w", err)
+	}
+	for id, account := range checked.Accounts {
+		switch {
+		case account.Waiting:
+			s.Set(id+" in SQL", "row", "rejected by the database of "+region)
+		case account.Row != account.Want:
+			s.Set(id+" in SQL", "row", fmt.Sprintf("%s instead of %s in %s", cmp.Or(account.Row, "no row"), cmp.Or(account.Want, "no row"), region))
+		}
+	}
+	return nil
 }
 
 // Set stores one field of an account.

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"reflect"
 	"slices"
 	"strconv"
@@ -15,6 +16,7 @@ import (
 	"github.com/lockstep-tx/lockstep/chaos/proc"
 	"github.com/lockstep-tx/lockstep/chaos/workload"
 	"github.com/lockstep-tx/lockstep/region/delay"
+	"github.com/lockstep-tx/lockstep/region/protocol"
 )
 
 // inspection reads the final state of one participant of a topology.
@@ -177,12 +179,29 @@ func (in *inspection) fromDatabase(ctx context.Context, region int) (check.State
 	address, t := in.member.Databases[region].Address, in.member.Replicated
 	if !in.member.OpensAccounts() { // A cancelled insert leaves an empty record, and only in the account's home.
 		states, err := check.ReadStates(ctx, address)
-		return states.Used(), err
+		if err != nil {
+			return nil, err
+		}
+		states = states.Used()
+		return states, in.addWrongRows(ctx, region, states)
 	}
 	if t == nil {
 		return check.ReadStates(ctx, address)
 	}
 	return check.ReadStates(ctx, address, columnsOf(t)...)
+}
+
+// addWrongRows adds the rows of the team's tables that are not as their records say. Each names its region, so it differs from the other's.
+// It has no postings, so a comparison waits for it: a row may wait briefly for its parent.
+func (in *inspection) addWrongRows(ctx context.Context, region int, states check.States) error {
+	status, body, err := proc.Send(ctx, http.MethodGet, in.member.URLs[region]+protocol.Check, nil, nil)
+	if err != nil {
+		return fmt.Errorf("ask for the rows that differ from their records: %w", err)
+	}
+	if status != http.StatusOK {
+		return fmt.Errorf("%s answered %d %.200s", protocol.Check, status, body)
+	}
+	return states.AddWrongRows(in.d.Regions[region].Name, body)
 }
 
 // columnsOf returns the column available, and then held if there is one.
