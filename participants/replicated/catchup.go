@@ -12,6 +12,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
+	"github.com/lockstep-tx/lockstep/participants/internal/outcome"
 	"github.com/lockstep-tx/lockstep/region/history"
 )
 
@@ -178,7 +179,7 @@ func (s *store) readPage(ctx context.Context, in history.Read) (page history.Pag
 				return err
 			}
 		}
-		if err := s.addPostings(ctx, tx, &content); err != nil || !page.Last {
+		if err := s.addPostings(ctx, tx, &page, &content); err != nil || !page.Last {
 			return err
 		}
 		if err := s.addRecords(ctx, tx, in.Accounts, &content); err != nil {
@@ -205,8 +206,8 @@ func (s *store) readPage(ctx context.Context, in history.Read) (page history.Pag
 	return page, err
 }
 
-// addPostings adds the intact entries of a page's confirms.
-func (s *store) addPostings(ctx context.Context, tx *sql.Tx, content *pageContent) error {
+// addPostings adds the intact entries of a page's confirms, and the outcomes of the folded ones.
+func (s *store) addPostings(ctx context.Context, tx *sql.Tx, page *history.Page, content *pageContent) error {
 	var keys []barrier.BranchKey
 	for _, rows := range content.Rows {
 		for _, r := range rows {
@@ -219,8 +220,13 @@ func (s *store) addPostings(ctx context.Context, tx *sql.Tx, content *pageConten
 	if err != nil {
 		return fmt.Errorf("read the entries of %d branches: %w", len(keys), err)
 	}
+	page.Outcomes = map[string]string{}
 	for _, k := range keys {
-		if e := found[k]; e.State == posted && !e.damaged && !e.folded {
+		switch e := found[k]; {
+		case e.State != posted || e.damaged:
+		case e.folded:
+			page.Outcomes[s.hashID(e.Gid)] += outcome.FoldedPosted.Line(e.Branch)
+		default:
 			content.Entries = append(content.Entries, e.forCopy())
 		}
 	}

@@ -22,7 +22,7 @@ import (
 // Pages bring every posting that the source has not folded. A folded one has no payload, so only the source's state can bring it.
 // That state replaces the local one without losing or doubling a posting, because:
 //  1. The record is read in the snapshot of the last page, so the target has every unfolded posting that the record includes.
-//  2. The target has copied the source's outcomes, and folds each of its own entries that has one. None of them can post again.
+//  2. The target has the source's outcomes (see history.Restore), and folds each of its own entries that has one. None of them can post again.
 //  3. The state is taken only if the remaining entries sum to the source's unfolded ones. The target then has no other posting.
 
 const outcomesPerPage = 5000

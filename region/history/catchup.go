@@ -112,11 +112,11 @@ func (c CatchUp) CompleteEach(ctx context.Context, slots []int, adopt func(ready
 
 // copy relays pages until the last one, and returns the slots whose digests differ. It skips slots that the target has adopted.
 func (c CatchUp) copy(ctx context.Context, read Read, write Write) ([]int, error) {
-	return c.copyPages(ctx, read, write, func(Page) {})
+	return c.copyPages(ctx, read, write, func(Page, Outcomes) error { return nil })
 }
 
-// copyPages is copy, and visits each page after it is written.
-func (c CatchUp) copyPages(ctx context.Context, read Read, write Write, visit func(Page)) ([]int, error) {
+// copyPages is copy, and visits each page before it is written.
+func (c CatchUp) copyPages(ctx context.Context, read Read, write Write, visit func(Page, Outcomes) error) ([]int, error) {
 	cursors, err := Ask[map[int]Cursor](ctx, c.Target, DoCursors, Selection{Source: c.SourceRegion, Slots: read.Slots})
 	if err != nil || len(cursors) == 0 {
 		return nil, err
@@ -134,12 +134,17 @@ func (c CatchUp) copyPages(ctx context.Context, read Read, write Write, visit fu
 		if err != nil {
 			return nil, fmt.Errorf("in %s: %w", c.SourceRegion, err)
 		}
+		outcomes := Outcomes{Branches: page.Outcomes}
+		page.Outcomes = nil
+		if err := visit(page, outcomes); err != nil {
+			return nil, err
+		}
 		write.Page = page
 		differing, err := Ask[[]int](ctx, c.Target, DoWrite, write)
 		if err != nil {
 			return nil, err
 		}
-		if visit(page); page.Last {
+		if page.Last {
 			return differing, nil
 		}
 		read.After = []Cursor{page.Through}

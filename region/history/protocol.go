@@ -124,6 +124,8 @@ type Page struct {
 	Content json.RawMessage `json:"content"`
 	// Folded means that one of Read.Accounts has compacted postings.
 	Folded bool `json:"folded,omitempty"`
+	// Outcomes is Outcomes.Branches for those of the page's postings that are compacted. It is not sent to the target with the page.
+	Outcomes map[string]string `json:"outcomes,omitempty"`
 }
 
 // Outcomes is a page of the outcomes of compacted transactions. After is the last id of the page.

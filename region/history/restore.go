@@ -2,32 +2,44 @@ package history
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
 )
 
 // This file gives a database that is being recovered every posting of another region's. Its slots may be homes or replicas.
+//
+// The source keeps serving, and may compact a posting at any time: closing an account does so at once. Only the account's state
+// can then bring that posting, and only its outcome keeps replication from bringing it again. The target must end with both or
+// neither, because an outcome alone loses the posting, and a state alone doubles it. That holds because:
+//  1. No state is taken before all outcomes were copied once. From then on, each page brings the outcomes of its own compacted
+//     postings, and a state comes with a last page. The target therefore has the entry or the outcome of each posting in that state.
+//  2. Each slot is compared after the last outcome that was copied for it. An account that lacks that posting differs, and gets a state.
+
+// errLacksOutcomes ends a comparison that has met a compacted posting before the outcomes were copied.
+var errLacksOutcomes = errors.New("the outcomes are not copied yet")
 
 // Restore returns the accounts that could not be completed, with the causes. It has blocked them.
 // The source must have applied every transaction that the target has acknowledged.
 func (c CatchUp) Restore(ctx context.Context, slots []int, progress func(string)) (blocked map[string]Difference, err error) {
+	r := restoration{CatchUp: c, progress: progress, blocked: map[string]Difference{}}
+	differing := slots
 	for _, window := range []int64{narrowWindow, narrowWindow, wideWindow, wholeWindow} {
-		slots, err = c.copyPages(ctx, Read{Slots: slots, Window: window, Rewind: true}, Write{}, func(page Page) {
-			progress(fmt.Sprintf("copied the postings of %s up to barrier row %d", c.SourceRegion, page.Through.Row))
-		})
-		if err != nil || len(slots) == 0 {
+		if differing, err = r.copySlots(ctx, Read{Slots: differing, Window: window, Rewind: true}); err != nil || len(differing) == 0 {
 			return nil, err
 		}
 	}
-	r := restoration{CatchUp: c, progress: progress, blocked: map[string]Difference{}}
-	for _, slot := range slots {
-		progress(fmt.Sprintf("comparing the accounts of slot %d with %s", slot, c.SourceRegion))
-		if err := c.eachDifference(ctx, slot, func(ids []string) error { return r.complete(ctx, slot, ids) }); err != nil {
-			return nil, fmt.Errorf("slot %d: %w", slot, err)
-		}
+	if err := r.completeSlots(ctx, differing); !errors.Is(err, errLacksOutcomes) {
+		return r.blocked, err
 	}
-	return r.blocked, nil
+	if err := r.copyOutcomes(ctx); err != nil {
+		return r.blocked, err
+	}
+	if differing, err = r.copySlots(ctx, Read{Slots: slots, Window: wholeWindow}); err != nil {
+		return r.blocked, err
+	}
+	return r.blocked, r.completeSlots(ctx, differing)
 }
 
 // restoration completes the accounts that differ after all postings were copied.
@@ -37,6 +49,48 @@ type restoration struct {
 	blocked  map[string]Difference
 	// hasOutcomes means that the source's outcomes were copied.
 	hasOutcomes bool
+	// pagesWithOutcomes counts the pages that have brought further ones.
+	pagesWithOutcomes int
+}
+
+// copySlots returns the slots that differ.
+func (r *restoration) copySlots(ctx context.Context, read Read) ([]int, error) {
+	return r.copyPages(ctx, read, Write{}, func(page Page, outcomes Outcomes) error {
+		r.progress(fmt.Sprintf("copying the postings of %s up to barrier row %d", r.SourceRegion, page.Through.Row))
+		return r.writePageOutcomes(ctx, outcomes)
+	})
+}
+
+func (r *restoration) writePageOutcomes(ctx context.Context, outcomes Outcomes) error {
+	if !r.hasOutcomes || len(outcomes.Branches) == 0 {
+		return nil
+	}
+	r.pagesWithOutcomes++
+	_, err := Ask[struct{}](ctx, r.Target, DoWriteOutcomes, outcomes)
+	return err
+}
+
+func (r *restoration) completeSlots(ctx context.Context, slots []int) error {
+	for _, slot := range slots {
+		r.progress(fmt.Sprintf("comparing the accounts of slot %d with %s", slot, r.SourceRegion))
+		if err := r.completeSlot(ctx, slot); err != nil {
+			return fmt.Errorf("slot %d: %w", slot, err)
+		}
+	}
+	return nil
+}
+
+// completeSlot compares a slot until a comparison has copied no outcome.
+func (r *restoration) completeSlot(ctx context.Context, slot int) error {
+	const comparisonsMax = 8 * attempts
+	for range comparisonsMax {
+		before := r.pagesWithOutcomes
+		err := r.eachDifference(ctx, slot, func(ids []string) error { return r.complete(ctx, slot, ids) })
+		if err != nil || r.pagesWithOutcomes == before {
+			return err
+		}
+	}
+	return fmt.Errorf("%s has closed accounts during each of %d comparisons; repeat the recovery", r.SourceRegion, comparisonsMax)
 }
 
 // complete repeats a comparison that a posting in transit may have spoiled. The last attempt blocks the accounts that are left.
@@ -44,17 +98,18 @@ func (r *restoration) complete(ctx context.Context, slot int, ids []string) erro
 	const lastAttempt = 3 * attempts
 	for attempt := 1; len(ids) > 0; attempt++ {
 		var last Page
-		if _, err := r.copyPages(ctx, Read{Slots: []int{slot}, Window: wholeWindow, Accounts: ids}, Write{}, func(page Page) { last = page }); err != nil {
+		visit := func(page Page, outcomes Outcomes) error {
+			last = page
+			return r.writePageOutcomes(ctx, outcomes)
+		}
+		if _, err := r.copyPages(ctx, Read{Slots: []int{slot}, Window: wholeWindow, Accounts: ids}, Write{}, visit); err != nil {
 			return err
 		}
 		if !last.Last {
 			return fmt.Errorf("%w: the database is not being recovered", ErrRefused)
 		}
-		if last.Folded && !r.hasOutcomes { // No state is taken before them.
-			if err := r.copyOutcomes(ctx); err != nil {
-				return err
-			}
-			continue
+		if last.Folded && !r.hasOutcomes {
+			return errLacksOutcomes
 		}
 		differences, err := Ask[map[string]Difference](ctx, r.Target, DoRestore, Restoration{Page: last, Block: attempt >= lastAttempt})
 		if err != nil {
