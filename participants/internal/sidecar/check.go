@@ -160,8 +160,7 @@ func (c dataCheck) rows(ctx context.Context) error {
 			cause = cmp.Or(cause, f.requireReadable(row))
 		}
 		if c.isMember() && cause == nil {
-			_, cause = c.linksOf(id, row)
-			cause = cmp.Or(cause, c.checkID(id))
+			_, cause = c.adoptionBytes(unadoptedRow{id: id, values: row}, c.file.Name)
 		}
 		for _, limit := range c.limits {
 			isInRow := !slices.ContainsFunc(slices.Collect(maps.Keys(limit.signs)), func(key string) bool { return c.fieldOf[key] == nil })

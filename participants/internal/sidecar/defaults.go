@@ -28,7 +28,7 @@ func (l *layout) addDefaults(in *reader, s *state, given map[string]any) {
 			s.copyColumn(f.column, initial)
 			s.markAdopted(f.column)
 		case !f.CopyOnly:
-			in.fail(fmt.Errorf("row.%s: its default is not a constant, so the regions would differ; give it a value", f.name))
+			in.fail(fmt.Errorf("row.%s: its default is not a constant that the sidecar can read, so the regions could differ; give it a value", f.name))
 		}
 	}
 }

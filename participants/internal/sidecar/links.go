@@ -168,7 +168,7 @@ func (l *layout) linkValue(k link, id string, row state) (string, error) {
 			}
 			return account, nil
 		case k.IgnoreCase && strings.ContainsFunc(text, func(r rune) bool { return r < ' ' || r > '~' }):
-			return "", fmt.Errorf("%s.%s: it is unique with ignore_case, so it must be printable ASCII", l.Table, name)
+			return "", fmt.Errorf("%s.%s: it is unique with ignore_case, so it must be printable ASCII. For other texts, store them in lower case, and use a plain unique index with a binary collation", l.Table, name)
 		}
 		compared = append(compared, k.comparable(l.linked(name), text))
 	}

@@ -116,9 +116,18 @@ func (l *layout) checkRowTry(s state, p plan, isAdoption bool) error {
 		_, id := rowOf(p.Account)
 		return fmt.Errorf("%w: %s has no row %q", errRowNotFound, l.Table, id)
 	case p.deletes():
-		return cmp.Or(l.checkTry(s, p), l.checkDeletion(s, p))
+		return l.aboutRow(p, cmp.Or(l.checkTry(s, p), l.checkDeletion(s, p)))
 	}
-	return l.checkTry(s, p)
+	return l.aboutRow(p, l.checkTry(s, p))
+}
+
+// aboutRow names the row of a refusal, because a branch can change many.
+func (l *layout) aboutRow(p plan, refusal error) error {
+	if refusal == nil {
+		return nil
+	}
+	_, id := rowOf(p.Account)
+	return fmt.Errorf("%w (row %q of %s)", refusal, id, l.Table)
 }
 
 // checkDeletion sees the final state, because a closing hold excludes all others.

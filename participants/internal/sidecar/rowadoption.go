@@ -268,21 +268,32 @@ func (r *adoptionRun) adoptTable(ctx context.Context, t *table) error {
 	}
 }
 
+// adoptionBytes returns what a row adds to a transaction of a participant, or says why the row cannot be adopted.
+func (l *layout) adoptionBytes(row unadoptedRow, participant string) (int, error) {
+	edits := new(rowEdits)
+	if err := edits.adopt(l, row); err != nil {
+		return 0, err
+	}
+	encoded, err := edits.parts(l.file.Version)
+	if err != nil {
+		return 0, err
+	}
+	size := len(encoded) + len(row.id) + len(edits.all)*(partOverhead+3*len(participant))
+	if size > maxAdoptionBytes {
+		return 0, fmt.Errorf("it needs %d bytes, and a row may have %d; shorten its values, or leave its largest column out of the file", size, maxAdoptionBytes)
+	}
+	return size, nil
+}
+
 // batches groups rows so that each group fits a transaction.
 func (r *adoptionRun) batches(l *layout, rows []unadoptedRow) (all [][]unadoptedRow) {
 	size := maxAdoptionBytes
 	for _, row := range rows {
-		edits := new(rowEdits)
-		err := edits.adopt(l, row)
-		var encoded []byte
-		if err == nil {
-			encoded, err = edits.parts(l.file.Version)
-		}
+		own, err := l.adoptionBytes(row, r.sidecar.Name)
 		if err != nil {
 			r.fail(1, true, fmt.Sprintf("row %.80q of %s: %v", row.id, l.Table, err))
 			continue
 		}
-		own := len(encoded) + len(row.id) + len(edits.all)*(partOverhead+3*len(r.sidecar.Name))
 		if size += own; size > maxAdoptionBytes {
 			all, size = append(all, nil), own
 		}

@@ -96,6 +96,7 @@ func (e *rowEdits) readRow(written map[string]any) error {
 	edit := rowEdit{set: byColumn(&in, "set", written["set"], l.replaceable, in.plannedValue)}
 	if values, isInsert := written["insert"]; isInsert && !in.rejectNull("insert", values) {
 		edit.inserted = new(l.opening(&in, values))
+		l.rejectNulls(&in, values)
 	}
 	isDelete := as[bool](&in, "delete", written["delete"], "true or false")
 	for _, own := range []string{"table", "id", "insert", "set", "delete"} {
@@ -115,6 +116,16 @@ func (e *rowEdits) readRow(written map[string]any) error {
 		put(&edit.plan.Confirm, deletedKey, 1)
 	}
 	return e.row(l, id).merge(edit)
+}
+
+// rejectNulls keeps an insert from storing 0 or an empty text for a null.
+func (l *layout) rejectNulls(in *reader, values any) {
+	given, _ := values.(map[string]any)
+	for _, f := range l.fields {
+		if value, isGiven := given[f.name]; isGiven && (f.isCounter() || f.isPlainText() && f.sql.NotNull) {
+			in.rejectNull("row."+f.name, value)
+		}
+	}
 }
 
 // idOf takes a value, or a list with one for each column of the key.

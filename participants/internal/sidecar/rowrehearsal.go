@@ -35,6 +35,9 @@ func (r *rowRehearsal) run(ctx context.Context) error {
 			}
 		}
 	}
+	for _, l := range r.layouts {
+		l.checkInserts()
+	}
 	var failed *layout
 	failure, err := first.withoutCommit(ctx, r.db, func(tx *sql.Tx) error {
 		return rehearsal{first, r.db}.asSidecar(ctx, tx, func() error {
@@ -62,6 +65,33 @@ func (r *rowRehearsal) run(ctx context.Context) error {
 		failed.findings.add(Obstacle, "a write to %q has failed in a trial that was rolled back, so its rows could wait for ever: %v", failed.Table, failure)
 	}
 	return nil
+}
+
+// checkInserts finds the inserts that leave out a column which needs a value. It needs no sample.
+func (l *layout) checkInserts() {
+	for _, name := range slices.Sorted(maps.Keys(l.Branches)) {
+		if l.Branches[name] == nil {
+			continue
+		}
+		for _, row := range l.Branches[name].Rows {
+			if row.Table != l.Table || row.Insert == nil {
+				continue
+			}
+			for _, f := range l.fields {
+				if _, isGiven := row.Insert[f.name]; !isGiven && f.needsValue() {
+					l.findings.add(Obstacle, "branch %q would always answer 400: its insert into %q must give %q, which has no default that the sidecar can read as a constant", name, l.Table, f.name)
+				}
+			}
+		}
+	}
+}
+
+func (f *field) needsValue() bool {
+	if f.mayBeDefaulted() {
+		_, isKnown := f.constantDefault()
+		return !isKnown && !f.CopyOnly
+	}
+	return !f.isCounter() && !f.takesDefault(state{}) && f.fitError("") != nil
 }
 
 func (r *rowRehearsal) planSample(t *template) error {

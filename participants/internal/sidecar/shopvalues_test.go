@@ -211,3 +211,43 @@ func TestARefusedPlanIsNotTakenForTheEarlierAttempt(t *testing.T) {
 		t.Fatalf("the try of a refused plan has succeeded: %s", w.Body)
 	}
 }
+
+const notesFile = `
+name: own
+tables:
+  notes: {id: id, columns: {body: {type: text}, likes: {}, extra: {type: json}, made: {type: timestamp}}}
+branches:
+  add: {rows: [{table: notes, id: payload.id, insert: {body: payload.body, likes: payload.likes, extra: payload.extra, made: now}}]}
+`
+
+const notesSchema = "CREATE TABLE notes (id bigint PRIMARY KEY, body text NOT NULL, likes bigint NOT NULL, extra text, made timestamp NOT NULL DEFAULT CURRENT_TIMESTAMP)"
+
+func TestAnInsertChangesNoValueSilently(t *testing.T) {
+	r := startEmpty(t, testdb.SQLite, notesFile, notesSchema)
+	r.isInvalid("add", `{"id":1,"body":null,"likes":1,"extra":{}}`, "row.body: it is null")
+	r.isInvalid("add", `{"id":1,"body":"a","likes":null,"extra":{}}`, "row.likes: it is null")
+	r.isInvalid("add", `{"id":1,"body":"a","likes":1,"extra":{"n":18446744073709551615}}`, "beyond 64 bits")
+	r.commits("add", `{"id":1,"body":"a","likes":1,"extra":[9007199254740993,0.1,1e30]}`)
+	r.have("SELECT extra FROM notes", `[9007199254740993,0.1,1e+30]`)
+}
+
+func TestTheCheckFindsWhatCouldNeverBeInsertedOrAdopted(t *testing.T) {
+	d := databaseWith(t, testdb.SQLite, notesSchema)
+	if found := findingsFor(d, notesFile, Obstacle); found != "" {
+		t.Fatal(found)
+	}
+	if found := findingsFor(d, strings.Replace(notesFile, ", made: now", "", 1), Obstacle); !strings.Contains(found, `must give "made"`) {
+		t.Errorf("an insert that leaves out a time: %q", found)
+	}
+	d.exec("INSERT INTO notes (id, body, likes) VALUES (1, '" + strings.Repeat("x", 70_000) + "', 0)")
+	if found := findingsFor(d, notesFile, Obstacle); !strings.Contains(found, "shorten its values") {
+		t.Errorf("a row that fits into no transaction: %q", found)
+	}
+}
+
+func TestARefusalNamesItsRow(t *testing.T) {
+	r := startShop(t, testdb.SQLite)
+	if _, reason := r.planned("checkout", checkout("o1", 11, "1h")).try(); !strings.Contains(reason, "of stock)") || !strings.Contains(reason, "pen") {
+		t.Fatal(reason)
+	}
+}

@@ -2,6 +2,7 @@ package sidecar
 
 import (
 	"encoding/json"
+	"math"
 	"regexp"
 	"slices"
 	"strconv"
@@ -26,7 +27,7 @@ var (
 	// expected completes "must be" for each descriptive type.
 	expected = map[string]string{
 		textType: "a string", rawType: "a string", numberType: "an exact number", booleanType: "true or false", uuidType: "a UUID",
-		timestampType: "a time such as 2030-01-31T12:00:00Z", dateType: "a date such as 2030-01-31", jsonType: "JSON without zero bytes, at most 30 levels deep",
+		timestampType: "a time such as 2030-01-31T12:00:00Z", dateType: "a date such as 2030-01-31", jsonType: "JSON without zero bytes, at most 30 levels deep, and with integers beyond 64 bits as strings",
 	}
 )
 
@@ -99,6 +100,8 @@ func isStorableJSON(value any, depth int) bool {
 	case json.Number:
 		_, err := value.Float64()
 		return err == nil && decimalPattern.MatchString(string(value))
+	case float64: // An integer beyond 64 bits becomes one, and may have lost digits.
+		return math.Abs(value) < math.MaxInt64 || decimalOf(value) != nil
 	case []any:
 		return depth < maxJSONDepth && !slices.ContainsFunc(value, func(element any) bool { return !isStorableJSON(element, depth+1) })
 	case map[string]any:
