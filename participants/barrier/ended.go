@@ -70,11 +70,13 @@ func (b *Barrier) ReadEnded(ctx context.Context, tx *sql.Tx, read history.Read, 
 			return page, nil, err
 		}
 		ended = append(ended, newer...)
-		page.Last = first == 0 || through >= mark
+		isFull := len(newer) == endedPerPage
+		page.Last = first == 0 || through >= mark && !isFull
 	}
 	if page.Last {
 		through = mark
 	}
+	through = min(through, mark) // Rows before a later one may still be uncommitted.
 	if page.Through, err = b.cursorAt(ctx, tx, through); err != nil {
 		return page, nil, err
 	}

@@ -187,6 +187,7 @@ func (s *store) readPage(ctx context.Context, in history.Read) (page history.Pag
 		}
 		for _, r := range content.Records {
 			page.Folded = page.Folded || r != nil && r.Folds > 0
+			page.Closed = page.Closed || r != nil && r.Closed
 		}
 		for slot, own := range releases {
 			content.Released[slot] = own.released

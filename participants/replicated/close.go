@@ -35,13 +35,19 @@ func (a *account) eraseStates() error {
 // eraseCopies removes the other copies of a closed account's data: payloads, the replicated opening, and stored releases.
 func (a *account) eraseCopies(ctx context.Context) error {
 	s := a.store
+	isFolding := map[barrier.BranchKey]bool{} // A recovery may post the closing hold and fold the others at once.
+	for _, e := range a.folding {
+		isFolding[e.key()] = true
+	}
 	for _, state := range []string{posted, voided} {
 		_, others, err := a.closingEntries(ctx, state) // The closing entry stays, because a handover may have to copy it.
 		if err != nil {
 			return err
 		}
 		for _, e := range others {
-			a.fold(e)
+			if !isFolding[e.key()] {
+				a.fold(e)
+			}
 		}
 	}
 	definition, err := s.definitions.Get(ctx, a.tx, a.id)

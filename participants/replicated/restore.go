@@ -23,7 +23,8 @@ import (
 // That state replaces the local one without losing or doubling a posting, because:
 //  1. The record is read in the snapshot of the last page, so the target has every unfolded posting that the record includes.
 //  2. The target has the source's outcomes (see history.Restore), and folds each of its own entries that has one. None of them can post again.
-//  3. The state is taken only if the remaining entries sum to the source's unfolded ones. The target then has no other posting.
+//  3. The state is taken only if the remaining entries sum to the source's unfolded ones. The target then has no other posting,
+//     except one that it has folded by closing the account. history.Restore compares such an account again.
 
 const outcomesPerPage = 5000
 
@@ -47,12 +48,30 @@ func (s *store) readOutcomes(ctx context.Context, in history.Outcomes) (history.
 	return page, nil
 }
 
-// mergeOutcomes adds the lines that are missing here.
-func (s *store) mergeOutcomes(ctx context.Context, in history.Outcomes) (struct{}, error) {
+// copySourceID names the row of lockstep_checkpoint that has a history.SourceMark.
+const copySourceID = "copying from"
+
+func (s *store) readCopySource(ctx context.Context) (answer history.Outcomes, err error) {
+	err = s.inSnapshot(ctx, func(tx *sql.Tx) error {
+		rows, err := s.readTallyRows(ctx, tx, []string{copySourceID})
+		answer.Source = history.SourceMark(rows[copySourceID].sum)
+		return err
+	})
+	return answer, err
+}
+
+// mergeOutcomes adds the lines that are missing here, and stores their source.
+func (s *store) mergeOutcomes(ctx context.Context, in history.Outcomes) (history.Outcomes, error) {
+	if len(in.Branches) == 0 && !in.IsComplete {
+		return s.readCopySource(ctx)
+	}
 	ids := slices.Sorted(maps.Keys(in.Branches))
-	return struct{}{}, s.barrier.Fenced(ctx, nil, nil, func(ctx context.Context, tx *sql.Tx) error {
+	return history.Outcomes{}, s.barrier.Fenced(ctx, nil, nil, func(ctx context.Context, tx *sql.Tx) error {
 		if err := s.requireRecovering(ctx, tx); err != nil {
 			return err
+		}
+		if err := s.history.checkpoints.Upsert(ctx, tx, [][]any{{copySourceID, int64(in.Source), int64(0), int64(0)}}); err != nil {
+			return fmt.Errorf("store the source of the outcomes: %w", err)
 		}
 		local := map[string][]string{}
 		err := bulk.Select(ctx, tx, s.history.outcomes, "SELECT id, branches FROM lockstep_outcome WHERE id "+bulk.Keys, nil, ids, func(rows *sql.Rows) error {

@@ -39,6 +39,9 @@ const (
 type CatchUp struct {
 	SourceRegion   string
 	Source, Target Endpoint
+	// AwaitSource returns when the source has applied all that the target's region has received. Only Restore needs it,
+	// and only if the source has replicas of a third region's accounts.
+	AwaitSource func(context.Context) error
 }
 
 // CopyCancels copies the cancelled branches of many slots in one pass, which shortens later runs.

@@ -10,6 +10,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"slices"
 	"strings"
 )
@@ -124,6 +125,8 @@ type Page struct {
 	Content json.RawMessage `json:"content"`
 	// Folded means that one of Read.Accounts has compacted postings.
 	Folded bool `json:"folded,omitempty"`
+	// Closed means that one of them is closed.
+	Closed bool `json:"closed,omitempty"`
 	// Outcomes is Outcomes.Branches for those of the page's postings that are compacted. It is not sent to the target with the page.
 	Outcomes map[string]string `json:"outcomes,omitempty"`
 }
@@ -132,7 +135,16 @@ type Page struct {
 type Outcomes struct {
 	After    string            `json:"after"`
 	Branches map[string]string `json:"branches,omitempty"`
+	// The target keeps Source until a request has IsComplete. A request without Branches and IsComplete only asks for it.
+	Source     SourceMark `json:"source,omitempty"`
+	IsComplete bool       `json:"is_complete,omitempty"`
 }
+
+// SourceMark identifies the region whose outcomes a database has taken, while it may still lack their states. 0 means none.
+type SourceMark uint32
+
+// MarkOf returns a region's mark.
+func MarkOf(region string) SourceMark { return SourceMark(max(crc32.ChecksumIEEE([]byte(region)), 1)) }
 
 // Restoration delivers the records of a last page that was written, to a database that is being recovered.
 type Restoration struct {

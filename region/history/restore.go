@@ -16,30 +16,62 @@ import (
 //  1. No state is taken before all outcomes were copied once. From then on, each page brings the outcomes of its own compacted
 //     postings, and a state comes with a last page. The target therefore has the entry or the outcome of each posting in that state.
 //  2. Each slot is compared after the last outcome that was copied for it. An account that lacks that posting differs, and gets a state.
+//  3. An interrupted copy continues only from the same source. Another one, or a journal, could not supply those states.
+//  4. A target that closes an account compacts its postings too, and the source's state may lack one of those. Such a slot is
+//     compared again once the source has applied all that the target has.
 
 // errLacksOutcomes ends a comparison that has met a compacted posting before the outcomes were copied.
 var errLacksOutcomes = errors.New("the outcomes are not copied yet")
 
+// InterruptedSource returns the mark of the only source from which a database's recovery can continue, or 0 for any.
+func InterruptedSource(ctx context.Context, target Endpoint) (SourceMark, error) {
+	answer, err := Ask[Outcomes](ctx, target, DoWriteOutcomes, Outcomes{})
+	return answer.Source, err
+}
+
 // Restore returns the accounts that could not be completed, with the causes. It has blocked them.
 // The source must have applied every transaction that the target has acknowledged.
 func (c CatchUp) Restore(ctx context.Context, slots []int, progress func(string)) (blocked map[string]Difference, err error) {
+	interrupted, err := InterruptedSource(ctx, c.Target)
+	if err != nil {
+		return nil, err
+	}
+	if interrupted != 0 && interrupted != MarkOf(c.SourceRegion) {
+		return nil, fmt.Errorf("%w: the database has a part of another region's history than that of %s", ErrRefused, c.SourceRegion)
+	}
 	r := restoration{CatchUp: c, progress: progress, blocked: map[string]Difference{}}
+	if err = r.run(ctx, slots); err == nil && (interrupted != 0 || r.hasOutcomes) {
+		_, err = Ask[struct{}](ctx, c.Target, DoWriteOutcomes, Outcomes{IsComplete: true})
+	}
+	return r.blocked, err
+}
+
+func (r *restoration) run(ctx context.Context, slots []int) (err error) {
 	differing := slots
 	for _, window := range []int64{narrowWindow, narrowWindow, wideWindow, wholeWindow} {
 		if differing, err = r.copySlots(ctx, Read{Slots: differing, Window: window, Rewind: true}); err != nil || len(differing) == 0 {
-			return nil, err
+			return err
 		}
 	}
 	if err := r.completeSlots(ctx, differing); !errors.Is(err, errLacksOutcomes) {
-		return r.blocked, err
+		return err
 	}
 	if err := r.copyOutcomes(ctx); err != nil {
-		return r.blocked, err
+		return err
 	}
-	if differing, err = r.copySlots(ctx, Read{Slots: slots, Window: wholeWindow}); err != nil {
-		return r.blocked, err
+	for {
+		if differing, err = r.copySlots(ctx, Read{Slots: slots, Window: wholeWindow}); err != nil {
+			return err
+		}
+		r.withClosed = map[int]bool{}
+		if err := r.completeSlots(ctx, differing); err != nil || len(r.withClosed) == 0 || r.AwaitSource == nil {
+			return err
+		}
+		if err := r.AwaitSource(ctx); err != nil {
+			return err
+		}
+		slots = slices.Sorted(maps.Keys(r.withClosed))
 	}
-	return r.blocked, r.completeSlots(ctx, differing)
 }
 
 // restoration completes the accounts that differ after all postings were copied.
@@ -51,6 +83,10 @@ type restoration struct {
 	hasOutcomes bool
 	// pagesWithOutcomes counts the pages that have brought further ones.
 	pagesWithOutcomes int
+	// withClosed has the slots in which a closed account may have got its state.
+	withClosed map[int]bool
+	// isBehind means that the last comparison has needed several pages of the postings since the last copy.
+	isBehind bool
 }
 
 // copySlots returns the slots that differ.
@@ -66,15 +102,27 @@ func (r *restoration) writePageOutcomes(ctx context.Context, outcomes Outcomes) 
 		return nil
 	}
 	r.pagesWithOutcomes++
+	return r.writeOutcomes(ctx, outcomes)
+}
+
+func (r *restoration) writeOutcomes(ctx context.Context, outcomes Outcomes) error {
+	outcomes.Source = MarkOf(r.SourceRegion)
 	_, err := Ask[struct{}](ctx, r.Target, DoWriteOutcomes, outcomes)
 	return err
 }
 
-func (r *restoration) completeSlots(ctx context.Context, slots []int) error {
-	for _, slot := range slots {
+func (r *restoration) completeSlots(ctx context.Context, slots []int) (err error) {
+	for len(slots) > 0 {
+		slot := slots[0]
 		r.progress(fmt.Sprintf("comparing the accounts of slot %d with %s", slot, r.SourceRegion))
 		if err := r.completeSlot(ctx, slot); err != nil {
 			return fmt.Errorf("slot %d: %w", slot, err)
+		}
+		if slots = slots[1:]; r.isBehind && len(slots) > 0 { // Otherwise each slot would read all of the new postings again.
+			r.isBehind = false
+			if slots, err = r.copySlots(ctx, Read{Slots: slots, Window: wholeWindow}); err != nil {
+				return err
+			}
 		}
 	}
 	return nil
@@ -99,7 +147,7 @@ func (r *restoration) complete(ctx context.Context, slot int, ids []string) erro
 	for attempt := 1; len(ids) > 0; attempt++ {
 		var last Page
 		visit := func(page Page, outcomes Outcomes) error {
-			last = page
+			last, r.isBehind = page, r.isBehind || !page.Last
 			return r.writePageOutcomes(ctx, outcomes)
 		}
 		if _, err := r.copyPages(ctx, Read{Slots: []int{slot}, Window: wholeWindow, Accounts: ids}, Write{}, visit); err != nil {
@@ -110,6 +158,9 @@ func (r *restoration) complete(ctx context.Context, slot int, ids []string) erro
 		}
 		if last.Folded && !r.hasOutcomes {
 			return errLacksOutcomes
+		}
+		if last.Folded && last.Closed {
+			r.withClosed[slot] = true
 		}
 		differences, err := Ask[map[string]Difference](ctx, r.Target, DoRestore, Restoration{Page: last, Block: attempt >= lastAttempt})
 		if err != nil {
@@ -134,7 +185,7 @@ func (r *restoration) copyOutcomes(ctx context.Context) error {
 			r.hasOutcomes = true
 			return nil
 		}
-		if _, err := Ask[struct{}](ctx, r.Target, DoWriteOutcomes, page); err != nil {
+		if err := r.writeOutcomes(ctx, page); err != nil {
 			return err
 		}
 		after = page.After

@@ -33,6 +33,10 @@ func (r *recovery) restoreFinished(ctx context.Context, open []*record.Tx) error
 	sourcesOf := make([][]string, len(r.databases))
 	for i, database := range r.databases {
 		sources, unusable := r.sources(ctx, &database)
+		sources, err := r.continuing(ctx, &database, sources)
+		if err != nil {
+			return errors.Join(err, unusable)
+		}
 		if r.source != "" && database.Can.History {
 			if !slices.Contains(sources, r.source) {
 				return errors.Join(fmt.Errorf("%s cannot supply the history of %s", r.source, database.Name), unusable)
@@ -74,6 +78,32 @@ func (r *recovery) restoreFinished(ctx context.Context, open []*record.Tx) error
 		return nil
 	}
 	return r.replayJournal(ctx, open, noSource)
+}
+
+// continuing returns the sources of a database. After an interrupted copy, the first is the one that has begun it.
+func (r *recovery) continuing(ctx context.Context, database *registry.Participant, sources []string) ([]string, error) {
+	if !database.Can.History {
+		return sources, nil
+	}
+	mark, err := history.InterruptedSource(ctx, r.historyOf(database, r.Region))
+	if err != nil {
+		return nil, fmt.Errorf("ask %s for an interrupted copy: %w", database.Name, err)
+	}
+	if mark == 0 {
+		return sources, nil
+	}
+	i := slices.IndexFunc(sources, func(region string) bool { return history.MarkOf(region) == mark })
+	if i < 0 {
+		return nil, fmt.Errorf("the database of %s has a part of the history of a region that cannot supply the rest now; "+
+			"bring that region back, or empty the database or restore its backup again", database.Name)
+	}
+	return slices.Concat(sources[i:i+1], sources[:i], sources[i+1:]), nil
+}
+
+func (r *recovery) historyOf(database *registry.Participant, region string) history.Endpoint {
+	return func(ctx context.Context, path string, body []byte) ([]byte, error) {
+		return r.send(ctx, http.MethodPost, database.Endpoints[region], path, body)
+	}
 }
 
 // permitWithoutDefinitions keeps a replicated database under --survive region from being recovered without a source.
@@ -161,12 +191,8 @@ func (r *recovery) copyFrom(ctx context.Context, database *registry.Participant,
 	if err := r.awaitApplied(ctx, source); err != nil {
 		return err
 	}
-	at := func(region string) history.Endpoint {
-		return func(ctx context.Context, path string, body []byte) ([]byte, error) {
-			return r.send(ctx, http.MethodPost, database.Endpoints[region], path, body)
-		}
-	}
-	c := history.CatchUp{SourceRegion: source, Source: at(source), Target: at(r.Region)}
+	c := history.CatchUp{SourceRegion: source, Source: r.historyOf(database, source), Target: r.historyOf(database, r.Region)}
+	c.AwaitSource = func(ctx context.Context) error { return r.awaitApplied(ctx, source) }
 	hasTables := true
 	for _, endpoint := range []history.Endpoint{c.Source, c.Target} {
 		for counted := (history.Progress{More: true}); counted.More; {

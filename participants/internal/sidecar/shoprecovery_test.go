@@ -3,12 +3,15 @@ package sidecar
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"maps"
 	"net/http"
 	"regexp"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/internal/testdb"
@@ -16,13 +19,43 @@ import (
 	"github.com/lockstep-tx/lockstep/region/storecheck"
 )
 
-// recoverWest replaces west's database by an empty one, and restores it from source.
-func (r *rowRegions) recoverWest(create testdb.Create, source history.Endpoint, slots []int) {
-	t := r.t
-	r.restart(shopFile(t), r.east().database, databaseWith(t, create, shopSchema...))
-	for _, n := range slots {
-		r.west().want("POST /lockstep/homes", fmt.Sprintf(`[{"slot":%d,"epoch":101,"here":false}]`, n), http.StatusOK, "")
+// recovery has east as the home, north as a replica that gets only what a test applies, and west as the target.
+type recovery struct {
+	*rowRegions
+	north  *site
+	target history.Endpoint
+	finish func()
+}
+
+// onEachRecovery runs with barrier rows, and with outcome lines in their place.
+func onEachRecovery(t *testing.T, run func(*testing.T, *recovery)) {
+	onEachDatabase(t, func(t *testing.T, create testdb.Create) {
+		for _, replaceRows := range []bool{false, true} {
+			t.Run(fmt.Sprint("replaced rows ", replaceRows), func(t *testing.T) {
+				r := &recovery{rowRegions: startEmpty(t, create, shopFile(t), shopSchema...)}
+				north, err := databaseWith(t, create, shopSchema...).start(shopFile(t), Options{Name: "own", Coordinator: r.rowRegions})
+				must(t, err)
+				r.north, r.isLagging = north, true
+				for _, s := range []*site{r.east(), r.west(), north} {
+					repeatUntilDone(t, s, history.DoEnable, history.Enabling{ReplaceRows: replaceRows})
+				}
+				run(t, r)
+			})
+		}
+	})
+}
+
+func repeatUntilDone(t *testing.T, s *site, action string, request any) {
+	for done := (history.Progress{More: true}); done.More; {
+		var err error
+		done, err = history.Ask[history.Progress](t.Context(), s.history, action, request)
+		must(t, err)
 	}
+}
+
+// begin marks west as being recovered.
+func (r *recovery) begin() {
+	t := r.t
 	claim := storecheck.Claim{Position: storecheck.Position{ID: "west", Generation: 1}}
 	send := func(_ context.Context, path string, body []byte) ([]byte, error) {
 		for isRepeat := false; ; isRepeat = true {
@@ -50,61 +83,146 @@ func (r *rowRegions) recoverWest(create testdb.Create, source history.Endpoint, 
 	claim.Position.Generation = identity.Generation
 	order(storecheck.Request{Do: storecheck.DoBegin, Identity: identity})
 	claim.Recovery = true
-	blocked, err := history.CatchUp{SourceRegion: "east", Source: source, Target: send}.Restore(t.Context(), slots, func(string) {})
-	if err != nil || len(blocked) > 0 {
-		t.Fatalf("the recovery has blocked %v: %v", blocked, err)
+	r.target = send
+	r.finish = func() { order(storecheck.Request{Do: storecheck.DoFinish, Identity: identity}) }
+}
+
+// do commits a branch for a customer, and returns its parts.
+func (r *recovery) do(name, id string) []step {
+	const money = `{"wallet":%q,"amount":5}`
+	payloads := map[string]string{"sign-up": `{"id":%q,"email":"%[1]s@example.com","name":"A"}`, "deposit": money, "withdraw": money, "erase": `{"id":%q,"orders":[]}`}
+	earlier := len(r.backlog)
+	r.commits(name, fmt.Sprintf(payloads[name], id))
+	return slices.Clone(r.backlog[earlier:])
+}
+
+func (r *recovery) spendAndErase(id string) {
+	for _, name := range []string{"deposit", "withdraw", "erase"} {
+		r.do(name, id)
 	}
-	order(storecheck.Request{Do: storecheck.DoFinish, Identity: identity})
+}
+
+func (r *recovery) compactEast() {
+	repeatUntilDone(r.t, r.east(), history.DoCompact, history.Compaction{BeforeMillis: time.Now().Add(time.Second).UnixMilli()})
+}
+
+func applyAll(s *site, parts ...[]step) {
+	for _, part := range slices.Concat(parts...) {
+		part.succeeds(s, "apply")
+	}
+}
+
+func slotOfCustomer(id string) int { return barrier.SlotOf(accountOf("wallets", id)) }
+
+func (r *recovery) restore(c history.CatchUp, ids ...string) error {
+	slots := map[int]bool{}
+	for _, id := range ids {
+		slots[slotOfCustomer(id)] = true
+	}
+	blocked, err := c.Restore(r.t.Context(), slices.Sorted(maps.Keys(slots)), func(string) {})
+	if len(blocked) > 0 {
+		r.t.Fatalf("the recovery has blocked %v", blocked)
+	}
+	return err
+}
+
+// endsWithEachPostingOnce lets replication deliver everything after the recovery.
+func (r *recovery) endsWithEachPostingOnce() {
+	r.finish()
+	applyAll(r.west(), r.backlog)
+	postings := func(s *site) []string {
+		return regexp.MustCompile(`wallets:\S+|"(posted|postings)":"?-?\d+`).FindAllString(s.query("SELECT id, record FROM lockstep_account WHERE id LIKE 'wallets:%' ORDER BY id"), -1)
+	}
+	if east, west := postings(r.east()), postings(r.west()); !slices.Equal(east, west) || len(east) == 0 {
+		r.t.Errorf("east has %s\nwest has %s", east, west)
+	}
 }
 
 // A delete compacts its row's postings at once, while replication has yet to deliver them.
 func TestRowsThatAreDeletedDuringARecoveryHaveEachPostingOnce(t *testing.T) {
 	const deletesInSlot, deletesElsewhere = 8, 12
-	revision := regexp.MustCompile(`"revision":\d+`)
 	var inSlot, elsewhere []string
-	first := barrier.SlotOf(accountOf("customers", "gone"))
-	slots := []int{first}
 	for i := 0; len(inSlot) < deletesInSlot; i++ {
-		id := fmt.Sprint("c", i)
-		if n := barrier.SlotOf(accountOf("customers", id)); n == first {
+		if id := fmt.Sprint("c", i); slotOfCustomer(id) == slotOfCustomer("gone") {
 			inSlot = append(inSlot, id)
 		} else if len(elsewhere) < deletesElsewhere {
-			elsewhere, slots = append(elsewhere, id), append(slots, n)
+			elsewhere = append(elsewhere, id)
 		}
 	}
-	onEachDatabase(t, func(t *testing.T, create testdb.Create) {
-		r := startEmpty(t, create, shopFile(t), shopSchema...)
-		r.isLagging = true
-		for _, id := range slices.Concat([]string{"gone"}, inSlot, elsewhere) {
-			r.commits("sign-up", fmt.Sprintf(`{"id":%q,"email":"%[1]s@example.com","name":"A"}`, id))
+	ids := slices.Concat([]string{"gone"}, inSlot, elsewhere)
+	onEachRecovery(t, func(t *testing.T, r *recovery) {
+		for _, id := range ids {
+			r.do("sign-up", id)
 		}
-		erase := func(id string) {
-			r.commits("deposit", fmt.Sprintf(`{"wallet":%q,"amount":5}`, id))
-			r.commits("withdraw", fmt.Sprintf(`{"wallet":%q,"amount":5}`, id))
-			r.commits("erase", fmt.Sprintf(`{"id":%q,"orders":[]}`, id))
-		}
-		erase("gone")
+		r.spendAndErase("gone")
 		requests := 0
 		source := func(ctx context.Context, path string, body []byte) ([]byte, error) {
 			if requests < deletesElsewhere {
-				erase(elsewhere[requests])
+				r.spendAndErase(elsewhere[requests])
 			}
 			if requests%3 == 0 && requests/3 < deletesInSlot {
-				erase(inSlot[requests/3])
+				r.spendAndErase(inSlot[requests/3])
 			}
 			requests++
 			return r.east().history(ctx, path, body)
 		}
-		r.recoverWest(create, source, slices.Compact(slices.Sorted(slices.Values(slots))))
-		r.arrive(r.backlog...)
-		records := func(text string) []string { return strings.Split(revision.ReplaceAllString(text, ""), "; ") }
-		const query = "SELECT id, record FROM lockstep_account WHERE id LIKE 'wallets:%' ORDER BY id"
-		west := records(r.west().query(query))
-		for _, record := range records(r.east().query(query)) {
-			if !slices.Contains(west, record) {
-				t.Errorf("west has other postings than %s", record)
+		r.begin()
+		must(t, r.restore(history.CatchUp{SourceRegion: "east", Source: source, Target: r.target}, ids...))
+		r.endsWithEachPostingOnce()
+	})
+}
+
+func TestAnInterruptedRecoveryContinuesOnlyFromItsSource(t *testing.T) {
+	onEachRecovery(t, func(t *testing.T, r *recovery) {
+		applyAll(r.north, r.do("sign-up", "a"))
+		r.spendAndErase("a")
+		r.begin()
+		hasOutcomes, errCut := false, errors.New("the link is cut")
+		cutAfterOutcomes := func(ctx context.Context, path string, body []byte) ([]byte, error) {
+			if hasOutcomes {
+				return nil, errCut
 			}
+			hasOutcomes = strings.Contains(string(body), `"branches"`)
+			return r.target(ctx, path, body)
 		}
-		r.areEqual("customers", "wallets")
+		if err := r.restore(history.CatchUp{SourceRegion: "east", Source: r.east().history, Target: cutAfterOutcomes}, "a"); !errors.Is(err, errCut) {
+			t.Fatal(err)
+		}
+		if err := r.restore(history.CatchUp{SourceRegion: "north", Source: r.north.history, Target: r.target}, "a"); !errors.Is(err, history.ErrRefused) {
+			t.Fatalf("a source that lacks the postings of the copied outcomes: %v", err)
+		}
+		must(t, r.restore(history.CatchUp{SourceRegion: "east", Source: r.east().history, Target: r.target}, "a"))
+		if mark, err := history.InterruptedSource(t.Context(), r.target); mark != 0 || err != nil {
+			t.Fatalf("a complete copy has left the mark %d: %v", mark, err)
+		}
+		r.endsWithEachPostingOnce()
+	})
+}
+
+func TestARecoveryKeepsAPostingThatItsSourceGetsLater(t *testing.T) {
+	onEachRecovery(t, func(t *testing.T, r *recovery) {
+		signUp, deposit, withdrawal, erasure := r.do("sign-up", "a"), r.do("deposit", "a"), r.do("withdraw", "a"), r.do("erase", "a")
+		applyAll(r.north, signUp, withdrawal, erasure)
+		r.begin()
+		applyAll(r.west(), deposit)
+		catchUp := func(context.Context) error {
+			applyAll(r.north, deposit)
+			return nil
+		}
+		must(t, r.restore(history.CatchUp{SourceRegion: "north", Source: r.north.history, Target: r.target, AwaitSource: catchUp}, "a"))
+		r.endsWithEachPostingOnce()
+	})
+}
+
+func TestABackupWithAnOpenDeleteIsRecoveredAfterItsCompaction(t *testing.T) {
+	onEachRecovery(t, func(t *testing.T, r *recovery) {
+		applyAll(r.west(), r.do("sign-up", "a"))
+		for _, part := range r.do("erase", "a") {
+			part.succeeds(r.west(), "try")
+		}
+		r.compactEast()
+		r.begin()
+		must(t, r.restore(history.CatchUp{SourceRegion: "east", Source: r.east().history, Target: r.target}, "a"))
+		r.endsWithEachPostingOnce()
 	})
 }
