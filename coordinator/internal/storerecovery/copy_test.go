@@ -147,3 +147,17 @@ func TestACoveredRegionWaitsForASourceOfItsDefinitions(t *testing.T) {
 		})
 	}
 }
+
+func TestAnInterruptedCopyContinuesFromItsSourceOrWaits(t *testing.T) {
+	r := recovering(t, 0, inspected{})
+	database := &r.databases[0]
+	database.Can = &registry.Capabilities{Apply: true, History: true}
+	database.Endpoints["east"] += "/from-north"
+	if sources, err := r.continuing(t.Context(), database, []string{"west", "north"}); err != nil || strings.Join(sources, " ") != "north west" {
+		t.Errorf("the sources are %q: %v", sources, err)
+	}
+	r.acceptLoss.Store(true) // A replay would skip the postings whose outcomes were copied.
+	if err := r.restoreFinished(t.Context(), nil); err == nil || !strings.Contains(err.Error(), "bring that region back") {
+		t.Errorf("without its source: %v", err)
+	}
+}

@@ -12,6 +12,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/internal/participantstore"
 	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
+	"github.com/lockstep-tx/lockstep/region/history"
 	"github.com/lockstep-tx/lockstep/region/registry"
 	"github.com/lockstep-tx/lockstep/region/slot"
 	"github.com/lockstep-tx/lockstep/region/storecheck"
@@ -23,6 +24,16 @@ const intactAt = 1_000_000
 func recovering(t *testing.T, own int, has ...inspected) *recovery {
 	t.Helper()
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Query().Get("do") == history.DoWriteOutcomes { // An endpoint that ends with /from-REGION has an interrupted copy.
+			var answer history.Outcomes
+			if _, source, isInterrupted := strings.Cut(strings.TrimSuffix(r.URL.Path, history.Path), "/from-"); isInterrupted {
+				answer.Source = history.MarkOf(source)
+			}
+			if err := json.NewEncoder(w).Encode(answer); err != nil {
+				t.Error(err)
+			}
+			return
+		}
 		if !strings.HasSuffix(r.URL.Path, "/lockstep/inspect") { // The database is current, and serves nothing else.
 			if r.URL.Path != storecheck.Path {
 				w.WriteHeader(http.StatusServiceUnavailable)
