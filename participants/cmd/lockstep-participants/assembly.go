@@ -87,12 +87,17 @@ func (a *assembly) cleanBarrier(ctx context.Context, b *barrier.Barrier) {
 	a.run(ctx, func(ctx context.Context) { cleanBarriers(ctx, a.upstream, a.clean, a.log, b) })
 }
 
-// openBalances takes the values of --db.
-func (a *assembly) openBalances(ctx context.Context, offered balance.Options, name, schema string, databases []string) (*balance.Service, error) {
+// tuneCollector applies the defaults for a process that keeps replicated accounts, unless the operator has set one.
+func tuneCollector() {
 	if os.Getenv("GOGC") == "" && os.Getenv("GOMEMLIMIT") == "" {
 		debug.SetGCPercent(400)         // The live heap is small, so the default would collect several times for each batch.
 		debug.SetMemoryLimit(400 << 20) // With its code, the process then stays below 512 MB.
 	}
+}
+
+// openBalances takes the values of --db.
+func (a *assembly) openBalances(ctx context.Context, offered balance.Options, name, schema string, databases []string) (*balance.Service, error) {
+	tuneCollector()
 	if len(databases) > 1 {
 		return a.openShards(ctx, offered, name, schema, databases)
 	}

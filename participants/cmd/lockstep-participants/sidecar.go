@@ -56,6 +56,7 @@ func (c *sidecarCmd) Run(signalled context.Context, log *slog.Logger) (err error
 	if err := errors.Join(c.Listener.load(log), c.Upstream.load(log)); err != nil {
 		return err
 	}
+	tuneCollector()
 	ctx, stop := delayShutdown(signalled, c.ShutdownDelay, log)
 	defer stop()
 	set := &assembly{upstream: &c.Upstream, clean: c.Clean, connections: c.DBConnections, log: log}

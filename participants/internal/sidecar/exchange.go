@@ -23,10 +23,18 @@ func (t *table) writeLinked(ctx context.Context, tx *sql.Tx, changes []change) (
 	isInsert := func(c change) bool { return c.Before == nil }
 	updates := slices.DeleteFunc(slices.Clone(changes), isInsert)
 	inserts := slices.DeleteFunc(changes, func(c change) bool { return !isInsert(c) })
-	rejected, err := t.Write(ctx, tx, slices.Concat(updates, inserts))
+	rejected, err := t.Write(ctx, tx, updates)
 	if err != nil {
 		return nil, err
 	}
+	if inserts, err = t.layout.Load().insertTogether(ctx, tx, inserts); err != nil {
+		return nil, err
+	}
+	rejectedInserts, err := t.Write(ctx, tx, inserts)
+	if err != nil {
+		return nil, err
+	}
+	maps.Copy(rejected, rejectedInserts)
 	if err := t.insertUnlinked(ctx, tx, among(inserts, rejected, true)); err != nil {
 		return nil, err
 	}
