@@ -10,6 +10,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/internal/lifecycle"
+	"github.com/lockstep-tx/lockstep/participants/internal/projection"
 )
 
 // Adoption is the progress of AdoptRows. It includes the work of the interrupted calls that it continues.
@@ -162,8 +163,34 @@ func (a *Adoption) fail(cause error) {
 	a.Failed++
 }
 
+func (s *store) markAdoptingByTransactions(ctx context.Context, tx *sql.Tx, adopter projection.Adopter, sums map[string]*summary) error {
+	unopened := slices.DeleteFunc(slices.Collect(maps.Values(sums)), func(sum *summary) bool { return !sum.Unopened })
+	if len(unopened) == 0 {
+		return nil
+	}
+	id := adopter.AdoptionAccount()
+	records, err := s.readRecords(ctx, tx, []string{id}, "")
+	if err == nil {
+		err = s.resolve(ctx, tx, records)
+	}
+	isAdopted := false
+	if err == nil && records[id].err == nil {
+		isAdopted, err = adopter.IsAdopted([]byte(records[id].Settled))
+	}
+	if err != nil {
+		return fmt.Errorf("read whether the rows are adopted: %w", err)
+	}
+	for _, sum := range unopened {
+		sum.Adopting = !isAdopted
+	}
+	return nil
+}
+
 // markAdopting marks the accounts that AdoptRows has yet to open here, or whose openings are still queued after it.
 func (s *store) markAdopting(ctx context.Context, tx *sql.Tx, sums map[string]*summary) error {
+	if adopter, ok := s.projection.(projection.Adopter); ok {
+		return s.markAdoptingByTransactions(ctx, tx, adopter, sums)
+	}
 	state, err := s.readAdoption(ctx, tx)
 	if err != nil || state == nil {
 		return err

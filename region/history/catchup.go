@@ -7,6 +7,7 @@ import (
 	"maps"
 	"math"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/region/delay"
@@ -132,10 +133,16 @@ func (c CatchUp) copyPages(ctx context.Context, read Read, write Write, visit fu
 			read.After = append(read.After, cursor)
 		}
 	}
-	for {
-		page, err := Ask[Page](ctx, c.Source, DoRead, read)
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	for next := c.startRead(ctx, read); ; {
+		page, err := next()
 		if err != nil {
 			return nil, fmt.Errorf("in %s: %w", c.SourceRegion, err)
+		}
+		if !page.Last {
+			read.After, read.Rewind = []Cursor{page.Through}, false
+			next = c.startRead(ctx, read)
 		}
 		outcomes := Outcomes{Branches: page.Outcomes}
 		page.Outcomes = nil
@@ -144,15 +151,20 @@ func (c CatchUp) copyPages(ctx context.Context, read Read, write Write, visit fu
 		}
 		write.Page = page
 		differing, err := Ask[[]int](ctx, c.Target, DoWrite, write)
-		if err != nil {
-			return nil, err
+		if err != nil || page.Last {
+			return differing, err
 		}
-		if page.Last {
-			return differing, nil
-		}
-		read.After = []Cursor{page.Through}
-		read.Rewind = false
 	}
+}
+
+// startRead returns the function that waits for a page. It reads ahead only in a copy of all postings, which can take minutes.
+// Any other page is read as late as possible, so that fewer postings in transit spoil its comparison.
+func (c CatchUp) startRead(ctx context.Context, read Read) func() (Page, error) {
+	ask := sync.OnceValues(func() (Page, error) { return Ask[Page](ctx, c.Source, DoRead, read) })
+	if copiesAll := read.Window >= wideWindow && len(read.Slots) > 1 && !read.Releasable; copiesAll {
+		go ask() //nolint:errcheck // The caller gets the result.
+	}
+	return ask
 }
 
 // compare reconciles a slot's differing accounts.

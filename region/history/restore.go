@@ -81,8 +81,8 @@ type restoration struct {
 	blocked  map[string]Difference
 	// hasOutcomes means that the source's outcomes were copied.
 	hasOutcomes bool
-	// pagesWithOutcomes counts the pages that have brought further ones.
-	pagesWithOutcomes int
+	// pages counts those of copySlots, and pagesWithOutcomes all that have brought further outcomes.
+	pages, pagesWithOutcomes int
 	// withClosed has the slots in which a closed account may have got its state.
 	withClosed map[int]bool
 	// isBehind means that the last comparison has needed several pages of the postings since the last copy.
@@ -91,8 +91,9 @@ type restoration struct {
 
 // copySlots returns the slots that differ.
 func (r *restoration) copySlots(ctx context.Context, read Read) ([]int, error) {
-	return r.copyPages(ctx, read, Write{}, func(page Page, outcomes Outcomes) error {
-		r.progress(fmt.Sprintf("copying the postings of %s up to barrier row %d", r.SourceRegion, page.Through.Row))
+	return r.copyPages(ctx, read, Write{}, func(_ Page, outcomes Outcomes) error {
+		r.pages++ // A page's cursor can stay at one barrier row, which would look like a hang.
+		r.progress(fmt.Sprintf("copying page %d of the postings of %s", r.pages, r.SourceRegion))
 		return r.writePageOutcomes(ctx, outcomes)
 	})
 }

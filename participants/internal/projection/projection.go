@@ -66,3 +66,11 @@ type Change[S any] struct {
 	// confirm, handover or recovery.
 	Exact bool
 }
+
+// Adopter is a Table whose existing rows get their records from transactions. Until that is complete, a row without a record is no drift.
+type Adopter interface {
+	// AdoptionAccount names the account whose state says whether the adoption is complete.
+	AdoptionAccount() string
+	// IsAdopted takes that account's state as JSON.
+	IsAdopted(state []byte) (bool, error)
+}

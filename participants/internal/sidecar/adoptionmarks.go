@@ -143,6 +143,8 @@ func (a *rowAdoption) verify(ctx context.Context, m *Config, isThorough bool) er
 	if err != nil {
 		return err
 	}
+	// answered has each region's answers by their cursor. The regions usually have the same pages, so one question serves all.
+	answered := map[string]map[string]pageAnswer{}
 	for _, region := range slices.Sorted(maps.Keys(first)) {
 		var after *string
 		progressed := time.Now()
@@ -155,9 +157,12 @@ func (a *rowAdoption) verify(ctx context.Context, m *Config, isThorough bool) er
 			case !isThorough || time.Since(progressed) > replicaPatience || !delay.Wait(ctx, replicaPatience/100):
 				return fmt.Errorf("in %s, %s", region, answer.Problem)
 			}
-			answers, err := a.askEveryRegion(ctx, m, after)
-			if err != nil {
-				return err
+			answers := answered[cursorText(after)]
+			if earlier, isKnown := answers[region]; !isKnown || earlier.Problem != "" {
+				if answers, err = a.askEveryRegion(ctx, m, after); err != nil {
+					return err
+				}
+				answered[cursorText(after)] = answers
 			}
 			var hasAnswered bool
 			if answer, hasAnswered = answers[region]; !hasAnswered {
@@ -166,6 +171,13 @@ func (a *rowAdoption) verify(ctx context.Context, m *Config, isThorough bool) er
 		}
 	}
 	return nil
+}
+
+func cursorText(after *string) string {
+	if after == nil {
+		return ""
+	}
+	return "after " + *after
 }
 
 func (a *rowAdoption) askEveryRegion(ctx context.Context, m *Config, after *string) (map[string]pageAnswer, error) {
@@ -216,4 +228,16 @@ func (a *rowAdoption) answer(ctx context.Context, name string) (json.RawMessage,
 		answer.Next = &ids[len(ids)-1]
 	}
 	return json.Marshal(answer)
+}
+
+// AdoptionAccount implements projection.Adopter.
+func (*tableSet) AdoptionAccount() string { return schemaAccount }
+
+// IsAdopted implements projection.Adopter.
+func (s *tableSet) IsAdopted(encoded []byte) (bool, error) {
+	var marks state
+	if err := json.Unmarshal(encoded, &marks); err != nil {
+		return false, fmt.Errorf("decode the tables' marks: %w", err)
+	}
+	return len(s.all[0].config.file.unmarked(marks)) == 0, nil
 }

@@ -208,3 +208,16 @@ branches:
 	r.east().want("POST /adoption", "", 200, `"complete":true`)
 	r.planned("add", second).isRefused("value_taken")
 }
+
+// A finding would block the account at a failover.
+func TestARowIsDriftOnlyAfterTheAdoption(t *testing.T) {
+	onEachDatabase(t, func(t *testing.T, create testdb.Create) {
+		r := startRows(t, shopFile(t), databaseWith(t, create, append(slices.Clone(shopSchema), "INSERT INTO wallets VALUES ('ann', 1)")...), databaseWith(t, create, shopSchema...))
+		r.east().want("GET /lockstep/check", "", 200, `"unopened":true,"adopting":true`)
+		r.east().want("POST /adoption", "", 200, `"complete":true`)
+		r.east().exec("INSERT INTO wallets VALUES ('by-hand', 1)")
+		if summaries := r.east().want("GET /lockstep/check", "", 200, `"unopened":true`); strings.Contains(summaries, "adopting") {
+			t.Fatal(summaries)
+		}
+	})
+}

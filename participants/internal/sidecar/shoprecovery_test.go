@@ -119,7 +119,13 @@ func (r *recovery) restore(c history.CatchUp, ids ...string) error {
 	for _, id := range ids {
 		slots[slotOfCustomer(id)] = true
 	}
-	blocked, err := c.Restore(r.t.Context(), slices.Sorted(maps.Keys(slots)), func(string) {})
+	previous := ""
+	blocked, err := c.Restore(r.t.Context(), slices.Sorted(maps.Keys(slots)), func(step string) {
+		if step == previous {
+			r.t.Errorf("a waiting command would see no progress: %s", step)
+		}
+		previous = step
+	})
 	if len(blocked) > 0 {
 		r.t.Fatalf("the recovery has blocked %v", blocked)
 	}
