@@ -50,8 +50,9 @@ INSERT INTO wallets SELECT n, n FROM generate_series(1, %[1]d) n;
 INSERT INTO orders SELECT n, n, 30 FROM generate_series(1, %[1]d) n;
 INSERT INTO items SELECT n, line, 2 FROM generate_series(1, %[1]d) n, generate_series(1, 2) line;
 ANALYZE`
-	rowsPerCustomer = 5
-	ordersDigest    = `SELECT md5(string_agg(r, ' ' ORDER BY r)) FROM (SELECT t::text r FROM customers t UNION ALL SELECT t::text FROM wallets t
+	rowsPerCustomer  = 5
+	adoptionAttempts = 3
+	ordersDigest     = `SELECT md5(string_agg(r, ' ' ORDER BY r)) FROM (SELECT t::text r FROM customers t UNION ALL SELECT t::text FROM wallets t
 UNION ALL SELECT t::text FROM orders t UNION ALL SELECT t::text FROM items t) every_row`
 )
 
@@ -137,11 +138,16 @@ func adoptRows(ctx context.Context, d *proc.Deployment) (time.Time, error) {
 		return time.Time{}, err
 	}
 	began := time.Now()
-	response, err := bench.HTTP{Client: http.DefaultClient}.Send(ctx, http.MethodPost, participantURLs(d)[0]+"/adoption", "", "")
-	if err == nil && response.Status != http.StatusOK {
-		err = fmt.Errorf("POST /adoption: %s", response)
+	for attempt := 1; ; attempt++ { // The manual says to repeat the request after a 503. The time includes every attempt.
+		response, err := bench.HTTP{Client: http.DefaultClient}.Send(ctx, http.MethodPost, participantURLs(d)[0]+"/adoption", "", "")
+		if err != nil || response.Status == http.StatusOK {
+			return began, err
+		}
+		if response.Status != http.StatusServiceUnavailable || attempt == adoptionAttempts {
+			return began, fmt.Errorf("POST /adoption: %s", response)
+		}
+		fmt.Printf("POST /adoption is repeated: %s\n", response)
 	}
-	return began, err
 }
 
 // recoverWest counts from the start of west's processes.
