@@ -43,6 +43,8 @@ type CatchUp struct {
 	// AwaitSource returns when the source has applied all that the target's region has received. Only Restore needs it,
 	// and only if the source has replicas of a third region's accounts.
 	AwaitSource func(context.Context) error
+	// Warn, unless nil, receives what an operator must check after Restore.
+	Warn func(text string)
 }
 
 // CopyCancels copies the cancelled branches of many slots in one pass, which shortens later runs.

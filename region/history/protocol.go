@@ -128,7 +128,8 @@ type Page struct {
 	// Closed means that one of them is closed.
 	Closed bool `json:"closed,omitempty"`
 	// Outcomes is Outcomes.Branches for those of the page's postings that are compacted. It is not sent to the target with the page.
-	Outcomes map[string]string `json:"outcomes,omitempty"`
+	// It is nil only from an older release.
+	Outcomes map[string]string `json:"outcomes,omitzero"`
 }
 
 // Outcomes is a page of the outcomes of compacted transactions. After is the last id of the page.

@@ -149,6 +149,10 @@ func (r *restoration) complete(ctx context.Context, slot int, ids []string) erro
 		var last Page
 		visit := func(page Page, outcomes Outcomes) error {
 			last, r.isBehind = page, r.isBehind || !page.Last
+			if isOlderSource := outcomes.Branches == nil; isOlderSource && page.Folded && !r.hasOutcomes && r.Warn != nil {
+				r.Warn("the participant in " + r.SourceRegion + " runs an older release, so an account that it closes during this recovery may get other postings here; " +
+					"check with lockstep drift verify, and upgrade it and recover again if any differs")
+			}
 			return r.writePageOutcomes(ctx, outcomes)
 		}
 		if _, err := r.copyPages(ctx, Read{Slots: []int{slot}, Window: wholeWindow, Accounts: ids}, Write{}, visit); err != nil {

@@ -193,6 +193,7 @@ func (r *recovery) copyFrom(ctx context.Context, database *registry.Participant,
 	}
 	c := history.CatchUp{SourceRegion: source, Source: r.historyOf(database, source), Target: r.historyOf(database, r.Region)}
 	c.AwaitSource = func(ctx context.Context) error { return r.awaitApplied(ctx, source) }
+	c.Warn = func(text string) { r.Log.Warn("a recovery needs a check", "participant", database.Name, "cause", text) }
 	hasTables := true
 	for _, endpoint := range []history.Endpoint{c.Source, c.Target} {
 		for counted := (history.Progress{More: true}); counted.More; {

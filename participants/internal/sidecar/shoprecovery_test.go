@@ -232,3 +232,25 @@ func TestABackupWithAnOpenDeleteIsRecoveredAfterItsCompaction(t *testing.T) {
 		r.endsWithEachPostingOnce()
 	})
 }
+
+func TestARecoveryWarnsOfASourceThatSendsNoOutcomesInItsPages(t *testing.T) {
+	for isOlder, want := range map[bool]int{false: 0, true: 1} {
+		r := &recovery{rowRegions: startEmpty(t, testdb.SQLite, shopFile(t), shopSchema...)}
+		r.isLagging = true
+		r.do("sign-up", "a")
+		r.spendAndErase("a")
+		r.begin()
+		source := func(ctx context.Context, path string, body []byte) ([]byte, error) {
+			answer, err := r.east().history(ctx, path, body)
+			if isOlder {
+				answer = regexp.MustCompile(`,"outcomes":\{[^}]*\}`).ReplaceAll(answer, nil)
+			}
+			return answer, err
+		}
+		warnings := 0
+		must(t, r.restore(history.CatchUp{SourceRegion: "east", Source: source, Target: r.target, Warn: func(string) { warnings++ }}, "a"))
+		if warnings != want {
+			t.Errorf("older source %v: %d warnings, want %d", isOlder, warnings, want)
+		}
+	}
+}
