@@ -43,28 +43,11 @@ func (j *database) Cut(ctx context.Context, n int, seal slot.Seal) ([]record.Eve
 	case n < 0 || n >= slot.Count:
 		return nil, fmt.Errorf("cut: slot %d of %d", n, slot.Count)
 	}
-	pass := func(int) error {
-		return j.inTx(ctx, func(tx *sql.Tx) error {
-			var m *Mark
-			if origin != int(j.own.Load()) {
-				marks, err := j.lockMarks(ctx, tx, origin, []int{n})
-				if err != nil {
-					return err
-				}
-				m = marks[n]
-			}
-			_, reason, err := j.cut(ctx, tx, origin, n, m, &seal)
-			if err == nil && reason != "" {
-				err = fmt.Errorf("%w: %s", ErrContradicts, reason)
-			}
-			return err
-		})
-	}
-	err := j.retry(ctx, pass)
+	err := j.cutPass(ctx, cutRequest{n, seal})
 	if err == nil && origin == int(j.own.Load()) {
 		// An Append beside it holds no lock of ours, and may have committed after our statements and before our commit: then its
 		// process finds no cut, and this is who sees its rows.
-		err = j.retry(ctx, pass)
+		err = j.cutPass(ctx, cutRequest{n, seal})
 	}
 	var out []record.Event
 	if err == nil {

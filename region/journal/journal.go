@@ -58,6 +58,8 @@ type database struct {
 	lookups atomic.Uint64 // gids that selectByGid was asked for
 	// gets merges concurrent calls of Get.
 	gets batching.Merger[*stored]
+	// sharedCuts is set only on SQLite.
+	sharedCuts *batching.Merger[struct{}]
 }
 
 var _ engine.Journal = (*Journal)(nil)

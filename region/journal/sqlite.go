@@ -76,7 +76,7 @@ func sqliteCode(err error) int {
 }
 
 func (j *database) openSQLite(ctx context.Context, a *address) error {
-	j.d = sqliteDialect
+	j.d, j.sharedCuts = sqliteDialect, j.newSharedCuts()
 	if dir := filepath.Dir(a.file); dir != "." {
 		if err := os.MkdirAll(dir, 0o700); err != nil {
 			return fmt.Errorf("journal at %s: %w", a.where, err)

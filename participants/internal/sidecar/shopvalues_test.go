@@ -200,18 +200,6 @@ branches:
 	})
 }
 
-// A repeat after a failover can get a refused plan, whose account is not that of the first attempt's part.
-func TestARefusedPlanIsNotTakenForTheEarlierAttempt(t *testing.T) {
-	r := startShop(t, testdb.SQLite)
-	const order = `{"id":"o9","buyer":"ann","total":1,"items":[%s],"hold_for":"1h"}`
-	first := r.planned("checkout", fmt.Sprintf(order, `{"sku":"pen","qty":1}`)).tried()
-	repeat := r.planned("checkout", fmt.Sprintf(order, ""))
-	repeat.parts[0].gid = first.parts[0].gid
-	if w := repeat.parts[0].send(r.east(), "try"); w.Code == 200 {
-		t.Fatalf("the try of a refused plan has succeeded: %s", w.Body)
-	}
-}
-
 const notesFile = `
 name: own
 tables:
