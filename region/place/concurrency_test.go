@@ -147,3 +147,28 @@ func TestHundredsOfSlotsAreCutAFewAtATime(t *testing.T) {
 		}
 	})
 }
+
+type countedChecks struct{ count int }
+
+func (c *countedChecks) RoundTrip(r *http.Request) (*http.Response, error) {
+	if r.Method == http.MethodGet {
+		c.count++
+	}
+	return &http.Response{StatusCode: http.StatusOK, Body: http.NoBody}, nil
+}
+
+func TestASeriesOfDemotionsChecksItsParticipantOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var checks countedChecks
+		p := &Place{cfg: Config{HTTP: &http.Client{Transport: &checks}}}
+		for _, pause := range []time.Duration{0, 0, 0, time.Second, 0} {
+			time.Sleep(pause)
+			if err := p.move(t.Context(), "http://wallet", "/lockstep/homes", nil); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if checks.count != 2 {
+			t.Fatalf("%d checks, want one before each of two series", checks.count)
+		}
+	})
+}

@@ -31,8 +31,10 @@ var errSilent = errors.New("it does not begin to answer")
 // found out before, by a question that its database answers at once.
 func (p *Place) move(ctx context.Context, endpoint, path string, body []byte) error {
 	var answers *protocol.StatusError
-	if err := p.checkResponsive(ctx, endpoint); err != nil && !errors.As(err, &answers) {
-		return err
+	if !p.hasJustDemoted(endpoint, path) {
+		if err := p.checkResponsive(ctx, endpoint); err != nil && !errors.As(err, &answers) {
+			return err
+		}
 	}
 	// Each request occupies a database connection, and a returning region recovers hundreds of slots at once.
 	queue, atOnce := endpoint, adoptionsAtOnce
@@ -45,7 +47,16 @@ func (p *Place) move(ctx context.Context, endpoint, path string, body []byte) er
 	}
 	defer endTurn()
 	_, err = protocol.Client{HTTP: p.patient(), Endpoint: endpoint}.Do(ctx, http.MethodPost, path, body)
+	if err == nil && path == protocol.Homes {
+		p.demotedAt.Store(endpoint, time.Now())
+	}
 	return err
+}
+
+// hasJustDemoted spares a series of demotions the check before each one, which costs more than the demotion.
+func (p *Place) hasJustDemoted(endpoint, path string) bool {
+	at, hasDemoted := p.demotedAt.Load(endpoint)
+	return path == protocol.Homes && hasDemoted && time.Since(at.(time.Time)) < 250*time.Millisecond
 }
 
 // awaitTurn waits until fewer than atOnce callers have a turn in a queue.

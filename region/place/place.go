@@ -127,9 +127,11 @@ type Place struct {
 	healthChecks singleflight.Group          // by endpoint
 	moving       sync.Map                    // queue of awaitTurn -> chan struct{}, a semaphore
 	demotions    sync.Map                    // endpoint -> *batching.Merger
-	relayResults sync.Map                    // relay -> the error of its last pass, or nil
-	undelivered  sync.Map                    // relay -> []AccountProblem
-	strictStores sync.Map                    // participant -> definitionPage.Strict
+	// demotedAt has the time of each endpoint's last successful demotion.
+	demotedAt    sync.Map
+	relayResults sync.Map // relay -> the error of its last pass, or nil
+	undelivered  sync.Map // relay -> []AccountProblem
+	strictStores sync.Map // participant -> definitionPage.Strict
 }
 
 var _ engine.Regions = (*Place)(nil)
