@@ -187,7 +187,7 @@ checks:
 
 # These two need the servers' LOCKSTEP_TEST_* variables. with-servers repeats a test of make test only under the race detector, or on another database.
 # The deployments of coordinator/e2e and coordinator/internal/dev run alone. Beside another package they get too little CPU time to keep their leases and deadlines.
-# Two rejoins saturate two cores, so a third only delays them.
+# Two rejoins saturate two cores, so the deployments under --survive region run two at a time.
 SURVIVAL = ^($(shell sed -nE 's/^func (Test\w+).*/\1/p' coordinator/e2e/survive*_test.go | paste -sd '|'))$$
 .PHONY: with-servers with-servers-full
 with-servers with-servers-full changed-with-servers: export LOCKSTEP_TEST_RELEASE_BINS = $(shell $(GATES) releases $(RELEASES))
@@ -196,7 +196,7 @@ with-servers: test-programs dtm-server
 	@$(STAGE) "the packages of make test on real servers" $(MAKE) --no-print-directory core-with-servers
 	@$(STAGE) "end-to-end tests of --survive region" $(GOTEST) -parallel 2 $(call keep,plain) $(QUICK) -run '$(SURVIVAL)' ./coordinator/e2e
 	@$(STAGE) "other end-to-end tests" $(GOTEST) $(call keep,plain) -tags servers -short -skip '$(SURVIVAL)|$(LONG)' ./coordinator/e2e
-	@$(STAGE) "deployments of lockstep dev" $(GOTEST) -tags servers -short -skip '^$(FAILOVER_TEST)$$|$(LONG)' ./coordinator/internal/dev
+	@$(STAGE) "deployments of lockstep dev" $(GOTEST) -parallel 2 -tags servers -short -skip '^$(FAILOVER_TEST)$$|$(LONG)' ./coordinator/internal/dev
 	@$(STAGE) "all other packages" $(MAKE) --no-print-directory others-with-servers
 
 # This runs beside the Java tests, which use only one core.
