@@ -31,6 +31,9 @@ type recovery struct {
 func onEachRecovery(t *testing.T, run func(*testing.T, *recovery)) {
 	onEachDatabase(t, func(t *testing.T, create testdb.Create) {
 		for _, replaceRows := range []bool{false, true} {
+			if isOnServer := !strings.HasSuffix(t.Name(), "SQLite"); isOnServer && testing.Short() && !replaceRows {
+				continue
+			}
 			t.Run(fmt.Sprint("replaced rows ", replaceRows), func(t *testing.T) {
 				r := &recovery{rowRegions: startEmpty(t, create, shopFile(t), shopSchema...)}
 				north, err := databaseWith(t, create, shopSchema...).start(shopFile(t), Options{Name: "own", Coordinator: r.rowRegions})
