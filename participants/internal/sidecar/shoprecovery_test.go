@@ -83,7 +83,7 @@ func (r *recovery) begin() {
 	}
 	order(storecheck.Request{Do: storecheck.DoBind, Identity: storecheck.Identity{ID: "west", Generation: 1}})
 	identity := storecheck.Identity{ID: "west", Generation: 2}
-	claim.Position.Generation = identity.Generation
+	claim.Generation = identity.Generation
 	order(storecheck.Request{Do: storecheck.DoBegin, Identity: identity})
 	claim.Recovery = true
 	r.target = send
