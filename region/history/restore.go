@@ -39,7 +39,7 @@ func (c CatchUp) Restore(ctx context.Context, slots []int, progress func(string)
 	if interrupted != 0 && interrupted != MarkOf(c.SourceRegion) {
 		return nil, fmt.Errorf("%w: the database has a part of another region's history than that of %s", ErrRefused, c.SourceRegion)
 	}
-	r := restoration{CatchUp: c, progress: progress, blocked: map[string]Difference{}}
+	r := restoration{CatchUp: c, progress: progress, blocked: map[string]Difference{}, rounds: map[string]int{}}
 	if err = r.run(ctx, slots); err == nil && (interrupted != 0 || r.hasOutcomes) {
 		_, err = Ask[struct{}](ctx, c.Target, DoWriteOutcomes, Outcomes{IsComplete: true})
 	}
@@ -85,6 +85,8 @@ type restoration struct {
 	pages, pagesWithOutcomes int
 	// withClosed has the slots in which a closed account may have got its state.
 	withClosed map[int]bool
+	// rounds counts how often each account has asked for another comparison of its slot.
+	rounds map[string]int
 	// isBehind means that the last comparison has needed several pages of the postings since the last copy.
 	isBehind bool
 }
@@ -164,8 +166,14 @@ func (r *restoration) complete(ctx context.Context, slot int, ids []string) erro
 		if last.Folded && !r.hasOutcomes {
 			return errLacksOutcomes
 		}
-		if last.Folded && last.Closed {
-			r.withClosed[slot] = true
+		mayBeClosed := last.Folded && last.Closed
+		if mayBeClosed {
+			r.compareAgain(slot, ids)
+		}
+		if mayBeClosed && attempt == lastAttempt-1 && r.AwaitSource != nil { // The last attempt would block it for a posting in transit.
+			if err := r.AwaitSource(ctx); err != nil {
+				return err
+			}
 		}
 		differences, err := Ask[map[string]Difference](ctx, r.Target, DoRestore, Restoration{Page: last, Block: attempt >= lastAttempt})
 		if err != nil {
@@ -178,6 +186,18 @@ func (r *restoration) complete(ctx context.Context, slot int, ids []string) erro
 		ids = slices.Sorted(maps.Keys(differences))
 	}
 	return nil
+}
+
+// compareAgain puts a slot into the next round. An account that still differs after several rounds is blocked, and needs no further one.
+func (r *restoration) compareAgain(slot int, ids []string) {
+	if r.withClosed[slot] {
+		return
+	}
+	for _, id := range ids {
+		if r.rounds[id]++; r.rounds[id] < attempts {
+			r.withClosed[slot] = true
+		}
+	}
 }
 
 func (r *restoration) copyOutcomes(ctx context.Context) error {

@@ -257,3 +257,28 @@ func TestARecoveryWarnsOfASourceThatSendsNoOutcomesInItsPages(t *testing.T) {
 		}
 	}
 }
+
+func TestARecoveryEndsAlthoughAClosedAccountKeepsDiffering(t *testing.T) {
+	r := &recovery{rowRegions: startEmpty(t, testdb.SQLite, shopFile(t), shopSchema...)}
+	r.isLagging = true
+	r.do("sign-up", "a")
+	r.spendAndErase("a")
+	r.begin()
+	neverRestores := func(ctx context.Context, path string, body []byte) ([]byte, error) {
+		if strings.HasSuffix(path, "="+history.DoRestore) {
+			return []byte(`{"wallets:{a}":{"cause":"it has a posting that the source never gets"}}`), nil
+		}
+		return r.target(ctx, path, body)
+	}
+	waits := 0
+	await := func(context.Context) error {
+		if waits++; waits > 20 {
+			return errors.New("the recovery goes on for ever")
+		}
+		return nil
+	}
+	c := history.CatchUp{SourceRegion: "east", Source: r.east().history, Target: neverRestores, AwaitSource: await}
+	if blocked, err := c.Restore(t.Context(), []int{slotOfCustomer("a")}, func(string) {}); err != nil || len(blocked) != 1 {
+		t.Fatalf("it has blocked %v: %v", blocked, err)
+	}
+}
