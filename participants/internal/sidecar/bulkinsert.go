@@ -77,10 +77,11 @@ func (l *layout) insertRows(ctx context.Context, tx *sql.Tx, inserts []change) e
 		if err != nil {
 			return err
 		}
-		if inserted, err := result.RowsAffected(); err != nil || int(inserted) != len(inserts) {
-			return errors.Join(err, errRejected)
+		inserted, err := result.RowsAffected()
+		if err == nil && int(inserted) != len(inserts) {
+			return errRejected
 		}
-		return nil
+		return err
 	})
 }
 
